@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import fcntl
 import shutil
 from pathlib import Path
 
 import pytest
+from support.waiting import eventually
 
 from openssi.core import run
 
@@ -38,6 +40,22 @@ def test_a_tree_that_was_moved_gets_a_venv_of_its_new_place(root: Path, tmp_path
     assert code == 1
     assert text.startswith(f"./inv makes {moved}/out/venv from requirements.lock\n")
     assert f" -m venv {moved}/out/venv\n" in (moved / "out/venv/pyvenv.cfg").read_text()
+
+
+def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Path) -> None:
+    (tmp_path / "packaging").mkdir()
+    for name in ("packaging/build-deps", "requirements.lock"):
+        (tmp_path / name).write_text("")
+    shutil.copy(root / "inv", tmp_path)
+    log = tmp_path / "log"
+    with (tmp_path / "inv").open() as first:
+        fcntl.flock(first, fcntl.LOCK_EX)
+        second = run.start([tmp_path / "inv", "--list"], log_to=log)
+        eventually(lambda: "./inv " in log.read_text(), "a line of the second call", log=log)
+        assert log.read_text() == "./inv waits for another ./inv, which is installing\n"
+        assert not (tmp_path / "out").exists()
+    second.wait()
+    assert (tmp_path / "out/venv/stamp.lock").exists()
 
 
 def test_a_source_of_packages_that_fails_is_reported_and_the_others_are_used(root: Path, tmp_path: Path) -> None:
