@@ -165,6 +165,18 @@ def test_without_its_cache_the_next_publish_goes_on_from_the_tree(made: SmallRep
     assert added == before
 
 
+def test_a_compressed_chunk_of_the_cache_under_the_name_of_another_is_not_published(tmp_path: Path) -> None:
+    site = SmallRepository(tmp_path)
+    site.publish(site.deb("one"))
+    before = site.plain("dists/trixie/main/binary-amd64/Packages")
+    chunks = sorted((tmp_path / "cache").rglob("*.xz"))
+    contents = [path.read_bytes() for path in chunks]
+    for path, other in zip(chunks, [*contents[1:], contents[0]], strict=True):
+        path.write_bytes(other)
+    site.publish(site.deb("two", architecture="arm64"))
+    assert site.plain("dists/trixie/main/binary-amd64/Packages") == before
+
+
 @pytest.mark.parametrize(
     ("damage", "message"),
     [

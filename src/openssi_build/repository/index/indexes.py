@@ -35,7 +35,7 @@ def write_indexes(
             for suffix in forms:
                 os.link(f"{source}.{suffix}", f"{target}.{suffix}")
         else:
-            plain = _hash_plain(names, store)
+            plain = store.joined.get(names) or _hash_plain(names, store)
             effort = tables.table_form(parts[0]).effort
             forms = {
                 suffix: _write_form(f"{target}.{suffix}", names, suffix, store, effort) for suffix in settings.compress

@@ -16,8 +16,9 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.cache import read_private_file
 from openssi_build.repository.formats import xz
+from openssi_build.repository.formats.release import ListedFile
 
-_DIGEST = 32
+_CHECK = 4  # bytes before a compressed chunk
 
 
 class StaleCache(Error):  # noqa: N818 - not an error of the user's, and never shown
@@ -67,6 +68,7 @@ class ChunkStore:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._checked: set[str] = set()  # names whose text was hashed by this process
+        self.joined: dict[tuple[str, ...], ListedFile] = {}  # size and hash of the texts of several chunks, where known
         try:
             directory.mkdir(parents=True, exist_ok=True)
         except FileExistsError:
@@ -100,10 +102,10 @@ class ChunkStore:
         """Return the chunk ``name`` in the compressed form ``form``, compressing it with ``effort`` unless it is cached."""
         path = f"{self.directory}/{name}.{form}"
         content = read_private_file(path)
-        if content is not None and sha256(content[_DIGEST:]).digest() == content[:_DIGEST]:
-            return content[_DIGEST:]
+        if content is not None and _checksum(f"{name}.{form}", packed := content[_CHECK:]) == content[:_CHECK]:
+            return packed
         packed = COMPRESSIONS[form].pack(self.text(name), effort)
-        files.write_file(Path(path), sha256(packed).digest() + packed, durable=False)
+        files.write_file(Path(path), _checksum(f"{name}.{form}", packed) + packed, durable=False)
         return packed
 
     def prune(self, used: Iterable[str]) -> None:
@@ -114,6 +116,11 @@ class ChunkStore:
             for entry in entries:
                 if entry.name.partition(".")[0] not in keep:
                     Path(entry.path).unlink(missing_ok=True)
+
+
+def _checksum(name: str, packed: bytes) -> bytes:
+    """Return the check of the file ``name`` against damage, also against the content of another file; it is not against forgery."""
+    return zlib.crc32(packed, zlib.crc32(name.encode())).to_bytes(_CHECK, "big")
 
 
 def _name(text: bytes) -> str:
