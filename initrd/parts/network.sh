@@ -211,6 +211,8 @@ use_address() {
     ip addr add "$1" broadcast + dev "$interface"
     [ -z "$2" ] || ip route add default via "${2%% *}" dev "$interface"
     address=$1
+    # shellcheck disable=SC2086 # pairs of a network and its router
+    add_routes $ssi_routes
     [ "$1" != "$ssi_ip" ] || [ -n "$ssi_mac" ] || name_other_owner "${1%/*}" >/dev/kmsg &
 }
 
@@ -235,7 +237,7 @@ add_routes() {
         router="via $2"
         [ "$2" != 0.0.0.0 ] || router=
         # shellcheck disable=SC2086 # two words or none
-        ip route add "$1" $router dev "$interface" || complain "the DHCP server's route to $1 over $2 is refused"
+        ip route replace "$1" $router dev "$interface" || complain "the route to $1 over $2 is refused: is that router on $address?"
         shift 2
     done
 }

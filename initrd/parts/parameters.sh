@@ -10,6 +10,8 @@ read_parameters() {
         ssi.server=*) ssi_server=$value ;;
         ssi.vlan=*) ssi_vlan=$value ;;
         ssi.mtu=*) ssi_mtu=$value ;;
+        ssi.route=*.*.*.*/*,*.*.*.*) ssi_routes="$ssi_routes ${value%%,*} ${value#*,}" ;;
+        ssi.route=*) complain "$word: expected a network and its router, such as 10.2.0.0/16,10.1.0.9" ;;
         ssi.opts=*) ssi_opts=$value ;;
         ssi.root=*) ssi_root=$value ;;
         ssi.rootfstype=*) ssi_rootfstype=$value ;;

@@ -221,9 +221,11 @@ def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins
     late.write_bytes(codecs.compress_archive(cpio.pack_cpio(cpio.add_directories([drivers]), 0), "gzip"))
     listed = ("softdog", "netconsole", "bonding max_bonds=2", "?nosuch")
     image = make("e1000", *listed, microcode=(early,), overlays=(late,))
-    node = boot(image, f"{BOOTIF} ssi.rescue ssi.mtu=4000", *_card(server, "e1000"))
+    routes = "ssi.route=10.77.0.0/16,10.10.0.9 ssi.route=10.78.0.0/24,0.0.0.0"
+    node = boot(image, f"{BOOTIF} ssi.rescue ssi.mtu=4000 {routes}", *_card(server, "e1000"))
     node.wait("ssi.rescue: the interconnect is up, nothing is mounted", TIMEOUT, fail=FAILS)
     assert node.command("cat /sys/class/net/eth0/mtu")[1].strip() == "4000"
+    assert re.search(r"10.77.0.0/16 via 10.10.0.9 dev eth0[\s\S]*10.78.0.0/24 dev eth0", node.command("ip route")[1])
     assert "10.10.0." in node.command("ip addr show eth0")[1]
     assert node.command(f"ping -c 1 -W 20 {nfs_server.ADDRESS} >/dev/null")[0] == 0
     assert node.command("cat /lib/openssi/drivers")[1].strip() == "from the overlay"

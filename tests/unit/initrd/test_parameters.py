@@ -49,6 +49,7 @@ def test_a_card_is_taken_in_any_spelling(card: str, place: str) -> None:
         ("vlan=eth0.7:eth0", "say vlan=eth0.7:eth0: not for this initrd"),
         ("ssi.ip=10.1.0.2", "give up ssi.ip=10.1.0.2: expected an address with its prefix"),
         ("ssi.node=two", "give up ssi.node=two: expected a number"),
+        ("ssi.route=10.2.0.0/16", "complain ssi.route=10.2.0.0/16: expected a network and its router"),
         ("ssi.mtu=9k", "give up ssi.vlan= ssi.mtu=9k: expected numbers"),
     ],
 )
