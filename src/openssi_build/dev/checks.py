@@ -16,8 +16,8 @@ from openssi_build.project import Project
 
 _WORKFLOW = ".github/workflows/ci.yml"
 _ACTIONLINT = "actionlint=1.7"  # of the channel conda-forge: Debian does not have it
-# A script without the suffix .sh is recognised by its first line.
-_SHEBANG = re.compile(rb"#!\s*/(usr/)?bin/(env )?(ba|da)?sh\b")
+# A script without the suffix .sh is recognised by its first line; one that is sourced, such as a hook of the initrd, names its shell there.
+_SHEBANG = re.compile(rb"#!\s*/(usr/)?bin/(env )?(ba|da)?sh\b|# shellcheck shell=")
 
 
 def source_files(root: Path) -> list[Path]:

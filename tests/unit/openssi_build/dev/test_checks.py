@@ -25,6 +25,12 @@ def test_lint_looks_at_new_files_and_at_none_that_git_ignores(tmp_path: Path) ->
     assert checks.lint_commands(tmp_path)["codespell"] == ["codespell", *paths]
 
 
+def test_the_hooks_of_the_initrd_are_shellchecked_with_the_part_that_runs_them(root: Path) -> None:
+    hooks = {*root.glob("failover/layer/lib/openssi/hooks/*/*"), root / "initrd/parts/hooks.sh"}
+    assert len(hooks) > 1
+    assert hooks <= set(checks.lint_commands(root)["shellcheck"])
+
+
 def test_hooks_of_a_commit_are_linters_with_the_same_flags(root: Path) -> None:
     linters = checks.lint_commands(root)
     hooks = [hook for repo in load(root / ".pre-commit-config.yaml")["repos"] for hook in repo["hooks"]]
