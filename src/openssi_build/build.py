@@ -29,7 +29,6 @@ from openssi_build.packages import derived, prebuilt, source_package
 from openssi_build.packages.names import list_own_names
 from openssi_build.packages.revision import add_revision
 from openssi_build.project import Project
-from openssi_build.repository import web_page
 from openssi_build.repository.freshness import NOTHING, Allowed
 from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.snapshot_records import Snapshot
@@ -156,7 +155,7 @@ def _publish(build: Build) -> str:
     )  # fmt: skip
     snapshot = writer.publish(build.packages, build.images, build.others)
     build.snapshot = snapshot
-    web_page.write_web_page(build.repo, snapshot, settings, build.signer)
+    writer.write_pages()
     return f"snapshot {snapshot.number}" + ("" if snapshot.new else ", unchanged")
 
 

@@ -19,7 +19,7 @@ from openssi_build.console import make_console
 from openssi_build.packages import prebuilt
 from openssi_build.packages.names import list_own_names
 from openssi_build.project import Project
-from openssi_build.repository import snapshot_records, snapshots, web_page
+from openssi_build.repository import snapshot_records, snapshots
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.own_release import read_own_release
 from openssi_build.repository.freshness import (
@@ -126,10 +126,10 @@ def roll_back(
         _check_client_keys(
             repo, target, signer.fingerprints, keyrings.read_fingerprints(revoked, "revoked") if revoked else ()
         )
-        writer = RepositoryWriter(repo, settings.repository, project.cache, signer, say=say, dry_run=dry_run)
+        writer = RepositoryWriter(
+            repo, settings.repository, project.cache, signer, say=say, dry_run=dry_run, pages=True
+        )
         snapshot = writer.republish(number, suite)
-        if not dry_run:
-            web_page.update_web_page(repo, snapshot, settings.repository, signer)
     if snapshot.new:
         say(
             f"snapshot {snapshot.number} has the packages and boot images of {number}"
@@ -175,10 +175,10 @@ def add_packages(
                 same = f"{place.partition('/')[0]}/{theirs}"
                 chosen = same if same in settings.repository.places and not component else place
                 packages[chosen] = packages.get(chosen, []) + files
-        writer = RepositoryWriter(repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run)
+        writer = RepositoryWriter(
+            repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run, pages=True
+        )
         snapshot = writer.publish((), others=packages)
-        if not dry_run:
-            web_page.update_web_page(repo, snapshot, settings.repository, signer)
     if snapshot.new:
         project.say(
             f"snapshot {snapshot.number} has {_list_added(repo, snapshot)}; inv publish brings it to the target"
@@ -201,11 +201,9 @@ def promote_packages(
     with _open_known_signer(project, allowed=allowed) as signer:
         writer = RepositoryWriter(
             repo, settings.repository, project.cache, signer,
-            say=project.say, dry_run=dry_run, own_names=list_own_names(project.root),
+            say=project.say, dry_run=dry_run, own_names=list_own_names(project.root), pages=True,
         )  # fmt: skip
         snapshot = writer.promote(names, source, to)
-        if not dry_run:
-            web_page.update_web_page(repo, snapshot, settings.repository, signer)
     if snapshot.new:
         project.say(
             f"snapshot {snapshot.number} has {_list_added(repo, snapshot)}; inv publish brings it to the target"
@@ -228,11 +226,12 @@ def withdraw_from_repository(
         raise Error(f"--why {why!r}: expected a reason in one line", hint="inv snapshots shows it")
     name, _, version = package.partition("=")
     with _open_known_signer(project, allowed=allowed) as signer:
-        writer = RepositoryWriter(repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run)
+        writer = RepositoryWriter(
+            repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run, pages=True
+        )
         snapshot = writer.withdraw(name, version, why)
         if dry_run:
             return snapshot
-        web_page.update_web_page(repo, snapshot, settings.repository, signer)
     project.say(
         f"snapshot {snapshot.number} is without {package}; inv publish removes its files from the target; then commit "
         f"packaging/published.toml, or an older copy that has {package} could pass for the newest state and be signed again"

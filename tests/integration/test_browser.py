@@ -53,7 +53,7 @@ def test_the_pages_fit_a_phone_and_can_be_read_in_light_and_dark(
     snapshot = replace(site.writer, date=site.date + 1).publish((), others={"trixie-testing/main": new})
     web_page.write_web_page(site.repo, snapshot, site.settings, site.signer)
     pages = sorted(path.name for path in site.repo.glob("*.html"))
-    assert len(pages) == (1 if most > 1 else 3)
+    assert len(pages) == (1 if most > 1 else 2)
     with loopback_web.serve_directory(site.repo) as uri, start_browser(tmp_path) as browser:
         backgrounds = set()
         for page, scheme in product(pages, ("light", "dark")):

@@ -516,12 +516,12 @@ def test_a_dry_run_prints_each_change_that_the_publish_makes_now_or_later(
     site, www = SignedRepository(tmp_path / "out", signer), tmp_path / "www"
     for version in ("1.0", "2.0"):
         site.add("probe", version)
-        (site.repo / f"packages-{version[0]}.html").write_text("a page")
+        (site.repo / f"packages-{version[0] * 12}.html").write_text("a page")
         if version == "1.0":
             terminal.publish_to_target(project, str(www))
     old, new = (f"pool/main/p/probe/probe_{version}_amd64.deb" for version in ("1.0", "2.0"))
     (site.repo / old).unlink()
-    (site.repo / "packages-1.html").unlink()
+    (site.repo / "packages-111111111111.html").unlink()
     (www / "pool/other").touch()
     capsys.readouterr()
     terminal.publish_to_target(project, str(www), dry_run=True)
@@ -529,7 +529,7 @@ def test_a_dry_run_prints_each_change_that_the_publish_makes_now_or_later(
     size = (site.repo / new).stat().st_size
     assert {
         f"    add {new} ({format_size(size)})",
-        " delete packages-1.html",
+        " delete packages-111111111111.html",
         f"  later delete {old}",
         "foreign pool/other",
     } <= set(lines)

@@ -147,7 +147,7 @@ def armor(path: Path) -> None:
         ("index.html", empty, "not the page of snapshot 4"),
         ("index.html", append_a_script, "not the page of snapshot 4"),
         ("snapshots.atom", empty, "not the page of snapshot 4"),
-        ("packages-o.html", create, "no signed Release names it"),
+        ("packages-0123456789ab.html", create, "no signed Release names it"),
         ("openssi-archive-keyring.gpg", repeat, "has other data than the keys that are trusted here"),
         ("snapshots.json", empty, "not the list of the snapshots here"),
         ("snapshots.json", Path.unlink, "does not list the snapshots, though Release is of one"),
@@ -185,10 +185,10 @@ def test_with_many_packages_their_pages_belong_to_the_repository(
     snapshot = read_newest_snapshot(published.repo)
     assert snapshot
     web_page.write_web_page(published.repo, snapshot, published.settings, published.signer)
-    assert (published.repo / "packages-o.html").exists()
+    page, *_ = published.repo.glob("packages-*.html")
     assert said(published, project) == []
-    lead_to_a_copy(published.repo / "packages-o.html")
-    assert said(published, project) == ["fault: packages-o.html: a symbolic link: expected a file"]
+    lead_to_a_copy(page)
+    assert said(published, project) == [f"fault: {page.name}: a symbolic link: expected a file"]
 
 
 def test_apt_is_served_the_checked_files_and_no_others(
@@ -241,7 +241,7 @@ def test_files_of_others_beside_the_repository_are_no_faults(project: Project, p
         ("dists/trixie/main/binary-amd64/Packages.gz", create),
         ("pool/evil.deb", create),
         ("pool/passwd", lead_elsewhere),
-        ("packages-o.html", create),
+        ("packages-0123456789ab.html", create),
     ],
 )
 def test_the_unsigned_records_of_the_publisher_excuse_no_file(

@@ -25,42 +25,42 @@ def find_debs(pool: Path) -> list[str]:
 def index_pool(pool: Path, output: Path) -> None:
     """Write the stanzas of Packages of all .debs below ``pool``, sorted, to ``output``."""
     from openssi_build.repository.pool import read_deb, without_garbage_collection
+    from openssi_build.repository.workers import map_in_workers
 
     top = f"{pool.absolute().parent}/"
     with without_garbage_collection():
-        packages = [read_deb(path, top, "main", contents=False) for path in find_debs(pool.absolute())]
-    packages.sort(key=lambda package: package.identity)
-    output.write_bytes(b"".join(package.stanza for package in packages))
+        packages = map_in_workers(
+            lambda path: read_deb(path, top, "main", contents=False)[:2], find_debs(pool.absolute())
+        )
+        output.write_bytes(b"".join(stanza for _, stanza in sorted(packages)))
 
 
 def publish_pool(command: str, repo: Path, cache: Path, home: Path, fingerprint: str, words: Sequence[str]) -> None:
-    """Publish the .debs ``words`` in ``repo``, or without any all of its pool, with Contents, as .xz and .gz, signed, and the web page.
+    """Publish the .debs ``words`` in ``repo``, or without any all of its pool, with Contents, as .xz and .gz, signed.
 
-    ``command`` is ``publish``, in the only suite; ``stage``, in the second of two; ``everywhere``, in two suites of three
+    ``command`` is ``publish``, in the only suite; ``with-page``, the same and the web page, which no peer makes; ``stage``, in the second of two; ``everywhere``, in two suites of three
     architectures; or ``promote``: then ``words`` are names of packages of the second suite.
     """
-    from openssi_build.repository import web_page
     from openssi_build.repository.writer import RepositoryWriter
     from openssi_build.settings import RepositorySettings, SigningSettings, SuiteSettings
     from openssi_build.signing import signers
 
-    testing = SuiteSettings("testing")
+    testing, single = SuiteSettings("testing"), command in ("publish", "with-page")
     settings = RepositorySettings(
         architectures=("amd64", "arm64", *(["riscv64"] if command == "everywhere" else [])),
         compress=("xz", "gz"),
         packages=("*",),
-        suite_tables=() if command == "publish" else (testing,),
+        suite_tables=() if single else (testing,),
     )
     with signers.open_signer(SigningSettings(keys=(fingerprint,), home=home), repo) as signer:
-        writer = RepositoryWriter(repo, settings, cache, signer)
+        writer = RepositoryWriter(repo, settings, cache, signer, pages=command == "with-page")
         if command == "promote":
             snapshot = writer.promote(words, testing.codename, settings.suite)
         else:
             paths = [Path(name) for name in words or find_debs(repo.absolute() / "pool")]
             first = () if command == "stage" else paths
-            second = () if command == "publish" or (words and command == "everywhere") else paths
+            second = () if single or (words and command == "everywhere") else paths
             snapshot = writer.publish(first, others={f"{testing.codename}/main": second} if second else None)
-        web_page.update_web_page(repo, snapshot, settings, signer)
     print(f"snapshot {snapshot.number}: {snapshot.packages} packages{'' if snapshot.new else ', unchanged'}")  # noqa: T201
 
 

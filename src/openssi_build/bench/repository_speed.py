@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -68,7 +68,7 @@ def missing_peers() -> list[str]:
 
 
 def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: int = 3) -> bool:
-    """Measure in ``work``, print the table, and return True when every bar is met.
+    """Measure in ``work``, print the tables, and return True when every bar is met.
 
     Raises Error naming the Debian packages of peers that are not installed.
     """
@@ -82,9 +82,13 @@ def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: i
     package_pool.generate_pool(made, packages, extra=extra)
     with tempfile.TemporaryDirectory(prefix="repo-", dir=work) as directory, GpgHome() as home:
         fingerprint = home.generate("bench <bench@openssi.invalid>", expires="0")
-        rows = _Bench(Path(directory), made, root / "src", home.path, fingerprint, times, packages).rows()
-    measure.print_rows(f"{packages} packages, {times} runs each, median", rows)
-    return all(row.met for row in rows)
+        met = True
+        for title, rows in _Bench(
+            Path(directory), made, root / "src", home.path, fingerprint, times, packages
+        ).tables():
+            measure.print_rows(f"{title}: {packages} packages, {times} runs each, median", rows)
+            met &= all(row.met for row in rows)
+    return met
 
 
 @dataclass
@@ -97,8 +101,8 @@ class _Bench:
     times: int
     packages: int
 
-    def rows(self) -> list[BenchRow]:
-        """Return all lines of the table."""
+    def tables(self) -> Iterator[tuple[str, list[BenchRow]]]:
+        """Yield title and lines of each table as soon as it is measured: each takes minutes."""
         self.ours = Ours(self.base / "ours", self.source, self.home, self.fingerprint)
         self.ftparchive = FtpArchive(self.base / "apt-ftparchive", self.home, self.fingerprint)
         self.reprepro = Reprepro(self.base / "reprepro", self.home, self.fingerprint)
@@ -107,7 +111,10 @@ class _Bench:
             peer.prepare()
         self._link(self.ours.base / "repo/pool")
         self._link(self.ftparchive.base / "pool")
-        return [*self._cold(), *self._changes(), *self._suites(), *self._growth()]
+        yield "from nothing", self._cold()
+        yield "one change", self._changes()
+        yield "suites", self._suites()
+        yield "growth", self._growth()
 
     def _link(self, target: Path, made: Path | None = None) -> None:
         """Make ``target`` a copy of the .debs of a pool, by hard links."""
@@ -160,9 +167,13 @@ class _Bench:
     def _changes(self) -> list[BenchRow]:
         extra = sorted((self.made / "extra").iterdir())
         bars = {"apt-ftparchive": 1 / 30, "reprepro": 1 / 25, "aptly": 1 / 7}
+        paged = Ours(self.base / "paged", self.source, self.home, self.fingerprint)
+        self._link(paged.base / "repo/pool")
+        paged.publish(command="with-page")
         adding = self._interleaved(
             {
                 "ours": lambda number: self.ours.publish(extra[number]),
+                "paged": lambda number: paged.publish(extra[number], command="with-page"),
                 "apt-ftparchive": lambda number: self.ftparchive.add(extra[number]),
                 "reprepro": lambda number: self.reprepro.add(extra[number]),
                 "aptly": lambda number: self.aptly.add(extra[number]),
@@ -176,6 +187,7 @@ class _Bench:
                 for name, bar in bars.items()
             ),
             BenchRow("", own, "limit", _ADDING_S, "s", 1.0),
+            BenchRow("with the web page", median_cpu(adding["paged"]), "without", own, "s"),
             BenchRow("nothing changed, not a byte rewritten", median_cpu(nothing), "limit", _NOTHING_S, "s", 1.0),
         ]
 

@@ -391,7 +391,7 @@ class PublishedContents:
     def extras(self) -> frozenset[str]:
         """The files beside the indexes that `inv build-repo` writes: pages, client files, the list of snapshots."""
         names = {control.stanza_value(stanza, b"Package").decode() for stanza in self.signed[-1].stanzas}
-        return EXTRAS | web_page.name_list_pages(names)
+        return EXTRAS | web_page.divide_packages(names).keys()
 
     @cached_property
     def links(self) -> dict[str, str]:

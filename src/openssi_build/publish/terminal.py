@@ -23,10 +23,11 @@ from openssi_build.publish.publisher import PublishProgress, PublishResult, name
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets import registry
 from openssi_build.publish.targets.base import Advance
-from openssi_build.repository import freshness, web_page
+from openssi_build.repository import freshness
 from openssi_build.repository.freshness import NOTHING, Allowed, PublishedState
 from openssi_build.repository.snapshots import read_newest_snapshot
 from openssi_build.repository.suite_sections import format_size
+from openssi_build.repository.writer import RepositoryWriter
 from openssi_build.settings import PublishSettings
 from openssi_build.signing import keyrings, signers
 from openssi_build.signing.signed_text import open_signed_text
@@ -190,5 +191,5 @@ def pull_from_target(project: Project, origin: str, allowed: Allowed = NOTHING) 
                 "commit the file that the last publish wrote"
             )
         if newest:
-            web_page.write_web_page(project.repo, newest, repository, signer)
+            RepositoryWriter(project.repo, repository, project.cache, signer, say=progress.say).write_pages()
     progress.say(f"{table.to}: {outcome}")

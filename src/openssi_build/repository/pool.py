@@ -13,12 +13,16 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import md5, sha256
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.repository.formats import changelog, control, deb
 from openssi_build.repository.index.store import FileNote, note_file
+from openssi_build.repository.workers import map_in_workers
+
+if TYPE_CHECKING:
+    from openssi_build.settings import RepositorySettings
 
 _MAPPED = 32 << 20  # bigger files are mapped instead of read
 _AT_ONCE = 5000  # packages whose entries are in memory: about 40 MiB
@@ -268,6 +272,24 @@ def read_incoming_package(
             hint=f"add '{architecture}' at the end of 'architectures' of [repository], or of its [[suite]], in openssi.toml",
         )
     return package
+
+
+def read_incoming_packages(
+    origins: Sequence[str], repository: str, settings: RepositorySettings
+) -> tuple[list[IncomingPackage], list[Error]]:
+    """Return what read_incoming_package() returns and raises for ``origins``, each in their order; ``settings`` are of their component."""
+
+    def read(origin: str) -> IncomingPackage | Error:
+        try:
+            return read_incoming_package(
+                origin, repository, settings.component, settings.architectures, settings.accepted
+            )
+        except Error as problem:
+            return problem
+
+    results = map_in_workers(read, origins)
+    faults = [result for result in results if isinstance(result, Error)]
+    return [result for result in results if not isinstance(result, Error)], faults
 
 
 def temporary_path(target: Path) -> Path:

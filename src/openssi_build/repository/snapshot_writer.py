@@ -237,26 +237,11 @@ class SnapshotWriter:
         faults: list[Error] = []
         for place, origins in new.items():
             own = self.settings.places[place]
-            published = noted.get(place, {})
-            known = {note.sha256 for note in published.values()}
-            packages[place] = []
-            for origin in origins:
-                name = os.fspath(origin)
-                if not (name.startswith(top) and name[len(top) :] in published):
-                    name = os.path.abspath(name)  # noqa: PTH100 - for 10,000 files, making the Path takes longer than stat
-                if name.startswith(top) and name[len(top) :] in published:
-                    continue  # check_pool() has checked it
-                note = before.get(name)
-                if not (note and note.sha256 in known and _is_unchanged(name, note)):
-                    try:
-                        package = pool.read_incoming_package(name, top, own.component, own.architectures, own.accepted)
-                    except Error as problem:
-                        faults.append(problem)
-                        continue
-                    packages[place].append(package)
-                    note = packages[place][-1].incoming[0].note
-                if not name.startswith(top):
-                    self.inputs[name] = note
+            names = self._list_unread(origins, noted.get(place, {}), before)
+            packages[place], refused = pool.read_incoming_packages(names, top, own)
+            faults += refused
+            dscs_and_debs = (package.incoming[0] for package in packages[place])
+            self.inputs |= {file.origin: file.note for file in dscs_and_debs if not file.origin.startswith(top)}
         if len(faults) > 1:
             for fault in faults:
                 self.say(f"refused: {fault}")
@@ -264,6 +249,26 @@ class SnapshotWriter:
         for fault in faults:
             raise fault
         return packages
+
+    def _list_unread(
+        self, origins: Sequence[Path], published: Mapping[str, FileNote], before: Mapping[str, FileNote]
+    ) -> list[str]:
+        """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
+        top = f"{self.repo}/"
+        known = {note.sha256 for note in published.values()}
+        names = []
+        for origin in origins:
+            name = os.fspath(origin)
+            if not (name.startswith(top) and name[len(top) :] in published):
+                name = os.path.abspath(name)  # noqa: PTH100 - for 10,000 files, making the Path takes longer than stat
+            if name.startswith(top) and name[len(top) :] in published:
+                continue  # check_pool() has checked it
+            note = before.get(name)
+            if not (note and note.sha256 in known and _is_unchanged(name, note)):
+                names.append(name)
+            elif not name.startswith(top):
+                self.inputs[name] = note
+        return names
 
     def _note_place(self, place: str) -> Mapping[str, FileNote]:
         """Return the notes on the files that a component, SUITE/COMPONENT, names."""
@@ -384,6 +389,7 @@ class SnapshotWriter:
         placing.close_journal(self.repo)
         withdrawn.remove_withdrawn_files(self.repo, self.withdrawn, edited)
         self._save(edited)
+        self.tables = edited
         return snapshot
 
     def _snapshot(

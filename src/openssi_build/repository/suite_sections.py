@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -74,25 +74,25 @@ class SuiteSection:
     sources: Mapping[str, Sequence[bytes]]
     changelogs: Mapping[tuple[bytes, bytes], bytes]  # items by package and version
     images: Sequence[BootImages]
-    _first: dict[str, str] = field(
-        default_factory=dict
-    )  # the first package with these changes: all of a source have the same
+    package_count: int  # of names, also of those that were not read
+    source_count: int
 
-    def list_packages(self, names: Iterable[str] | None = None) -> list[ListedPackage]:
-        """Return the packages ``names``, by default all."""
+    def list_packages(self, names: Sequence[str] = ()) -> list[ListedPackage]:
+        """Return those of the packages ``names`` that the suite has, by default all."""
         listed = []
-        for name in self.packages if names is None else names:
+        firsts: dict[str, str] = {}  # the first package with these changes: all of a source have the same
+        for name in filter(self.packages.__contains__, names or self.packages):
             package = describe_package(name, self.packages[name])
             item = self.changelogs.get((name.encode(), package.files[0].version.encode()))
             text = changelog.parse_entry(item) if item else ""
-            same = self._first.setdefault(text, name) if text else name
+            same = firsts.setdefault(text, name) if text else name
             first = same == name
             listed.append(replace(package, changes=text if first else "", same_changes="" if first else same))
         return listed
 
-    def list_sources(self, names: Iterable[str] | None = None) -> list[ListedPackage]:
-        """Return the source packages ``names``, by default all."""
-        return [describe_package(name, self.sources[name]) for name in (self.sources if names is None else names)]
+    def list_sources(self, names: Sequence[str] = ()) -> list[ListedPackage]:
+        """Return those of the source packages ``names`` that the suite has, by default all."""
+        return [describe_package(name, self.sources[name]) for name in names or self.sources if name in self.sources]
 
 
 def format_size(count: float) -> str:
@@ -104,11 +104,21 @@ def format_size(count: float) -> str:
     return f"{count:.1f} GB"
 
 
+def is_shown(table: str) -> bool:
+    """Return True if a section shows the items of the table with this name."""
+    return tables.has_stanzas(table) or table.endswith("/changelogs")
+
+
 def read_section(repo: Path, snapshot: Snapshot, suite: SuiteSettings, settings: RepositorySettings) -> SuiteSection:
     """Return the section of ``suite`` in ``snapshot``, of which only the Releases, the indexes and SHA256SUMS are read."""
-    items = tables.read_suite_items(
-        repo / snapshot.directory, suite, lambda name: tables.has_stanzas(name) or name.endswith("/changelogs")
-    )
+    items = tables.read_suite_items(repo / snapshot.directory, suite, is_shown)
+    return make_section(repo, snapshot, suite, settings, items)
+
+
+def make_section(
+    repo: Path, snapshot: Snapshot, suite: SuiteSettings, settings: RepositorySettings, items: Mapping[str, list[bytes]]
+) -> SuiteSection:
+    """Return the section of ``suite`` in ``snapshot`` with the ``items`` of the tables that are shown; only SHA256SUMS are read."""
     by_kind: dict[str, dict[str, list[bytes]]] = {"packages": {}, "sources": {}, "changelogs": {}}
     for table, own in items.items():
         by_name = by_kind[table.rpartition("/")[2].partition("-")[0]]
@@ -127,6 +137,8 @@ def read_section(repo: Path, snapshot: Snapshot, suite: SuiteSettings, settings:
             for place, version in sorted(snapshot.current.items())
             if place.startswith(suite.prefix)
         ],
+        len(by_kind["packages"]),
+        len(by_kind["sources"]),
     )
 
 

@@ -3,43 +3,49 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence, Set
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import replace
+from hashlib import sha256
+from itertools import chain
 from pathlib import Path
+from zlib import crc32
 
 from openssi.core import files
 from openssi.core.platforms import ARCHITECTURES
 from openssi.core.templates import open_templates
 from openssi_build import client_files
-from openssi_build.repository import snapshot_feed, snapshot_records, snapshots
+from openssi_build.repository import snapshot_feed, snapshot_records, snapshots, suite_sections
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.release import ReleaseSigner
-from openssi_build.repository.snapshot_records import Snapshot
-from openssi_build.repository.suite_sections import SuiteSection, read_section, sums_path
-from openssi_build.settings import RepositorySettings
+from openssi_build.repository.index import tables
+from openssi_build.repository.index.chunks import IndexTable
+from openssi_build.repository.snapshot_records import PublishChanges, Snapshot
+from openssi_build.repository.suite_sections import SuiteSection, is_shown, make_section, read_section, sums_path
+from openssi_build.settings import RepositorySettings, SuiteSettings
 
 PAGE = "index.html"
 SOURCES = "openssi.sources"
 PREFERENCES = "openssi.pref"
-# A repository with many packages lists them on pages of their own, by the first letter, also after common beginnings.
-_LETTERS = re.compile("(?:lib|python3-)?[a-z0-9.+-]")
-LIST_PAGE = re.compile(rf"packages-{_LETTERS.pattern}\.html")
-_MOST = 300  # packages on one page
+_KEYRING = Path(client_files.KEYRING).name
+# A repository with many packages lists them on pages of their own, each with a range of names. Whether a name begins a page depends on
+# that name alone, and no list links to another one: a publish makes only the pages of its own packages again.
+LIST_PAGE = re.compile(r"packages-[0-9a-f]{12}\.html")
+_MOST = 300  # packages on the main page
+_MEAN = 100  # packages on a page of their own
+_NAMES = re.compile(rb"\n\nPackage: (.*)")
+
+_Lists = Mapping[str, Sequence[str]]  # the names of packages, sorted, by the page that lists them
 
 
-def _list_page(package: str) -> str:
-    """Return the name of the page that lists ``package`` if there are many."""
-    letters = _LETTERS.match(package.lower())  # a name that breaks Debian Policy may be accepted
-    assert letters  # reading a package has checked its name
-    return f"packages-{letters[0]}.html"
-
-
-def name_list_pages(packages: Set[str]) -> set[str]:
-    """Return the names of the pages beside PAGE in a repository with these binary and source ``packages``."""
-    return set(map(_list_page, packages)) if len(packages) > _MOST else set()
-
-
-def _all_names(sections: Iterable[SuiteSection]) -> set[str]:
-    return {name for section in sections for name in (*section.packages, *section.sources)}
+def divide_packages(packages: Set[str]) -> _Lists:
+    """Return the pages beside PAGE in a repository with these binary and source ``packages``, each with its packages."""
+    lists: dict[str, list[str]] = {}
+    for package in sorted(packages) if len(packages) > _MOST else ():
+        if not lists or crc32(package.encode()) % _MEAN == 0:
+            page = lists[f"packages-{sha256(package.encode()).hexdigest()[:12]}.html"] = []
+        page.append(package)
+    return lists
 
 
 def list_inputs(snapshot: Snapshot, numbers: Sequence[int]) -> list[str]:
@@ -63,22 +69,36 @@ def render_pages(
     They are for clients with the ``keyring``, which has the keys ``fingerprints``.
     """
     sections = [read_section(repo, snapshot, suite, settings) for suite in settings.suites]
+    lists = divide_packages({name for section in sections for name in (*section.packages, *section.sources)})
+    yield from _render_main(repo, snapshot, settings, fingerprints, keyring, sections, lists)
+    for name, packages in lists.items():
+        yield name, _render_list(sections, packages, settings)
+
+
+def _render_main(
+    repo: Path,
+    snapshot: Snapshot,
+    settings: RepositorySettings,
+    fingerprints: Sequence[str],
+    keyring: bytes,
+    sections: Sequence[SuiteSection],
+    lists: _Lists,
+) -> Iterator[tuple[str, str]]:
+    """Yield the feed and PAGE; with ``lists``, the ``sections`` need no packages."""
     entries = snapshot_feed.read_entries(repo)
-    lists = sorted(name_list_pages(_all_names(sections)))
-    templates = open_templates(client_files.TEMPLATES, html=True)
-    common = {"label": settings.label, "locate": _list_page if lists else lambda _: ""}
     yield snapshot_feed.FEED, snapshot_feed.render_feed(entries, PAGE, settings)
+    template = open_templates(client_files.TEMPLATES, html=True).get_template("repository.html.j2")
     yield (
         PAGE,
-        templates.get_template("repository.html.j2").render(
-            **common,
+        template.render(
+            label=settings.label,
             sections=sections,
             feed=snapshot_feed.FEED,
             description=settings.description,
             uri=settings.uri.rstrip("/") if settings.uri else "ADDRESS",
             has_address=bool(settings.uri),
             keyring=client_files.KEYRING,
-            keyring_name=Path(client_files.KEYRING).name,
+            keyring_name=_KEYRING,
             keyring_hash=client_files.format_fingerprint(keyring),
             source_hash=client_files.format_fingerprint(client_files.render_sources(settings).encode()),
             fingerprints=[" ".join(fingerprint[at : at + 4] for at in range(0, 40, 4)) for fingerprint in fingerprints],
@@ -86,59 +106,108 @@ def render_pages(
             number=snapshot.number,
             entries=entries,
             platforms=ARCHITECTURES,
-            lists=[(_letters(name), name) for name in lists],
+            lists=[(packages[0], name) for name, packages in lists.items()],
         ),
     )
-    template = templates.get_template("package_list.html.j2")
-    groups = [(section, _group_by_page(section.packages), _group_by_page(section.sources)) for section in sections]
-    for name in lists:
-        chosen = [
-            (section, section.list_packages(packages.get(name, ())), section.list_sources(sources.get(name, ())))
-            for section, packages, sources in groups
-        ]
-        yield name, template.render(**common, letters=_letters(name), page=PAGE, chosen=chosen)
 
 
-def _letters(page: str) -> str:
-    return page.removeprefix("packages-").removesuffix(".html")
-
-
-def _group_by_page(packages: Iterable[str]) -> dict[str, list[str]]:
-    """Return the names ``packages``, in their order, by the page that lists them."""
-    groups: dict[str, list[str]] = {}
-    for package in packages:
-        groups.setdefault(_list_page(package), []).append(package)
-    return groups
+def _render_list(sections: Sequence[SuiteSection], packages: Sequence[str], settings: RepositorySettings) -> str:
+    template = open_templates(client_files.TEMPLATES, html=True).get_template("package_list.html.j2")
+    chosen = [(section, section.list_packages(packages), section.list_sources(packages)) for section in sections]
+    return template.render(label=settings.label, first=packages[0], last=packages[-1], page=PAGE, chosen=chosen)
 
 
 def write_web_page(repo: Path, snapshot: Snapshot, settings: RepositorySettings, signer: ReleaseSigner) -> None:
     """Write the files beside the indexes for the published ``snapshot``; files that are up to date are not touched."""
     keyring = signer.public_keys()
+    _write_files(repo, settings, keyring, render_pages(repo, snapshot, settings, signer.client_fingerprints, keyring))
+
+
+def _write_files(
+    repo: Path, settings: RepositorySettings, keyring: bytes, pages: Iterable[tuple[str, str]], kept: Iterable[str] = ()
+) -> None:
+    """Write ``pages``, by name, and the other files; remove the lists that are neither among them nor ``kept``."""
     files.write_if_changed(repo / SOURCES, client_files.render_sources(settings))
     files.write_if_changed(repo / PREFERENCES, client_files.render_preferences(settings))
-    pages = set()
-    for name, text in render_pages(repo, snapshot, settings, signer.client_fingerprints, keyring):
+    names = set(kept)
+    for name, text in pages:
         files.write_if_changed(repo / name, text)
-        pages.add(name)
-    for path in repo.glob("packages-*.html"):
-        if LIST_PAGE.fullmatch(path.name) and path.name not in pages:
-            path.unlink()
-    # Last, so that update_web_page() sees an interrupted call.
-    files.write_if_changed(repo / Path(client_files.KEYRING).name, keyring)
+        names.add(name)
+    for name in _find_lists(repo) - names:
+        (repo / name).unlink()
+    files.write_if_changed(repo / _KEYRING, keyring)
     files.write_if_changed(repo / snapshot_records.LIST, _format_list(repo))
+
+
+def _find_lists(repo: Path) -> set[str]:
+    return {path.name for path in repo.iterdir() if LIST_PAGE.fullmatch(path.name)}
 
 
 def _format_list(repo: Path) -> str:
     return snapshot_records.format_snapshot_list(snapshots.snapshot_numbers(repo))
 
 
-def update_web_page(repo: Path, snapshot: Snapshot, settings: RepositorySettings, signer: ReleaseSigner) -> None:
-    """Do what write_web_page() does, but only if ``snapshot`` is new, the keyring has changed or the last call was interrupted."""
-    written = {
-        Path(client_files.KEYRING).name: signer.public_keys(),
-        snapshot_records.LIST: _format_list(repo).encode(),
-    }
-    if snapshot.new or any(
-        not (repo / name).exists() or (repo / name).read_bytes() != content for name, content in written.items()
-    ):
+def hash_page_state(repo: Path, settings: RepositorySettings, keyring: bytes) -> str:
+    """Return a digest that changes with each file beside the indexes, and with all that it is made from, this program too."""
+    names = {PAGE, SOURCES, PREFERENCES, _KEYRING, snapshot_feed.FEED, snapshot_records.LIST}
+    program = (*map(Path, (__file__, suite_sections.__file__)), *sorted(client_files.TEMPLATES.iterdir()))
+    written = [repo / name for name in sorted(names | _find_lists(repo))]
+    states = (path.lstat() for path in (*program, *written) if path.exists())
+    identities = [(status.st_ino, status.st_size, status.st_ctime_ns) for status in states]
+    newest = snapshots.read_newest_snapshot(repo)
+    return sha256(repr((identities, settings, keyring, newest)).encode()).hexdigest()
+
+
+def update_web_page(
+    repo: Path,
+    snapshot: Snapshot,
+    settings: RepositorySettings,
+    signer: ReleaseSigner,
+    published: Mapping[str, IndexTable],
+) -> None:
+    """Do what write_web_page() does, where the files are those of the snapshot before: see hash_page_state().
+
+    ``published`` are the tables of ``snapshot``. Only the lists that it changes are made again.
+    """
+    names = {name: _list_names(table) for name, table in published.items() if tables.has_stanzas(name)}
+    lists = divide_packages(set().union(*names.values()))
+    if not lists:
         write_web_page(repo, snapshot, settings, signer)
+        return
+    changed = _find_changed_lists(lists, snapshots.read_changes(repo, snapshot.number))
+    changed |= lists.keys() - _find_lists(repo)
+    keys = [package.encode() for name in changed for package in lists[name]]
+    sections = [
+        replace(
+            make_section(repo, snapshot, suite, settings, tables.find_suite_items(published, suite, is_shown, keys)),
+            package_count=_count_names(names, suite, "/packages-"),
+            source_count=_count_names(names, suite, "/sources"),
+        )
+        for suite in settings.suites
+    ]
+    keyring = signer.public_keys()
+    main = _render_main(repo, snapshot, settings, signer.client_fingerprints, keyring, sections, lists)
+    pages = ((name, _render_list(sections, lists[name], settings)) for name in changed)
+    _write_files(repo, settings, keyring, chain(main, pages), lists)
+
+
+def _list_names(table: IndexTable) -> set[str]:
+    return {name.decode() for text in table.texts() for name in _NAMES.findall(b"\n\n" + text)}
+
+
+def _count_names(names: Mapping[str, Set[str]], suite: SuiteSettings, kind: str) -> int:
+    """Return how many different ``names``, which are by table, the tables of a ``kind`` have in ``suite``."""
+    own = (
+        table
+        for table in names
+        if table.startswith(f"{suite.codename}/") and table[table.rindex("/") :].startswith(kind)
+    )
+    return len(set().union(*map(names.__getitem__, own)))
+
+
+def _find_changed_lists(lists: _Lists, changes: PublishChanges) -> set[str]:
+    """Return the pages that have a package of ``changes``, or that had it; one that begins with it was cut off the page before."""
+    pages, firsts = list(lists), [packages[0] for packages in lists.values()]
+    names = {change.package for change in chain(*changes)}
+    numbers = {find(firsts, name) - 1 for name in names for find in (bisect_left, bisect_right)}
+    return {pages[number] for number in numbers if number >= 0}

@@ -9,14 +9,17 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.source_date import read_source_date
-from openssi_build.repository import pool, snapshot_records, snapshots
+from openssi_build.cache import read_private_file
+from openssi_build.repository import pool, snapshot_records, snapshots, web_page
 from openssi_build.repository.formats.release import FUTURE_S, ReleaseSigner
 from openssi_build.repository.image_versions import PublishedImages
+from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.store import StaleCache
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.repository.snapshot_writer import SnapshotWriter
@@ -37,6 +40,7 @@ class RepositoryWriter:
     another writer has it, and each package that is too old to be kept. ``info_change`` allows a Release that clients must accept:
     see retired.refuse_info_changes(). ``own_names`` are names of packages (``lib*``: a beginning) that are allowed beside those of
     ``settings``, but not for packages that were built elsewhere: clients would upgrade to these. With ``dry_run`` the changes are said instead of made, and the result is the public snapshot.
+    With ``pages`` the web page and the other files beside the indexes follow each snapshot, under the same lock.
     """
 
     repo: Path
@@ -48,6 +52,7 @@ class RepositoryWriter:
     info_change: bool = False
     dry_run: bool = False
     own_names: Sequence[str] = ()
+    pages: bool = False
 
     def publish(
         self,
@@ -66,19 +71,11 @@ class RepositoryWriter:
             other: [*new, *paths] if other == place else paths for other, paths in (others or {}).items()
         }
         foreign = {os.path.abspath(path) for paths in (others or {}).values() for path in paths}  # noqa: PTH100 - as strings
-        with self._locked() as start:
-            try:
-                return start().add(packages, {place: boot_images}, foreign=foreign)
-            except StaleCache:
-                return start(discard_cache=True).add(packages, {place: boot_images}, foreign=foreign)
+        return self._write(lambda writer: writer.add(packages, {place: boot_images}, foreign=foreign))
 
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages and boot images of the suite ``source`` in the suite ``to`` as well; see promotion.choose_packages()."""
-        with self._locked() as start:
-            try:
-                return start().promote(names, source, to)
-            except StaleCache:
-                return start(discard_cache=True).promote(names, source, to)
+        return self._write(lambda writer: writer.promote(names, source, to))
 
     def republish(self, number: int, suite: str = "") -> Snapshot:
         """Publish the packages and boot images of snapshot ``number`` as a new snapshot: apt refuses a Release older than its own.
@@ -86,16 +83,63 @@ class RepositoryWriter:
         With ``suite`` only those of this suite; suites that the snapshot lacks stay as they are. When they are public already,
         nothing is written and the public snapshot is returned.
         """
-        with self._locked() as start:
-            return start(discard_cache=True).republish(snapshots.read_snapshot(self.repo, number), suite)
+        return self._write(
+            lambda writer: writer.republish(snapshots.read_snapshot(self.repo, number), suite), discard_cache=True
+        )
 
     def withdraw(self, name: str, version: str, why: str) -> Snapshot:
         """Take ``version`` of the package ``name`` (empty: the only one) out of all suites at once, binary and source.
 
         Its files are removed, though clients may still have a Release that names them, and it is never accepted again.
         """
+        return self._write(lambda writer: writer.withdraw(name, version, why), discard_cache=True)
+
+    def write_pages(self) -> None:
+        """Write the whole web page of the newest snapshot, and the other files beside the indexes, whatever is there."""
+        with self._lock():
+            if newest := snapshots.read_newest_snapshot(self.repo):
+                self._follow_with_pages(newest, None)
+
+    def _write(self, change: Callable[[SnapshotWriter], Snapshot], *, discard_cache: bool = False) -> Snapshot:
+        """Make the ``change`` under the lock, once more without the cache if that is damaged, and then the web page."""
         with self._locked() as start:
-            return start(discard_cache=True).withdraw(name, version, why)
+            pages = self.pages and not self.dry_run
+            current = pages and read_private_file(str(self._page_stamp)) == self._hash_pages()
+            try:
+                snapshot = change(writer := start(discard_cache=discard_cache))
+            except StaleCache:
+                snapshot = change(writer := start(discard_cache=True))
+            if pages and (snapshot.new or not current):
+                self._follow_with_pages(snapshot, writer.tables if current else None)
+            return snapshot
+
+    @property
+    def _page_stamp(self) -> Path:
+        """The file that has _hash_pages() of the moment when the web page was last written to its end."""
+        return self.cache / "web-page" / sha256(os.fsencode(self.repo.absolute())).hexdigest()[:16]
+
+    def _hash_pages(self) -> bytes:
+        return web_page.hash_page_state(self.repo, self.settings, self.signer.public_keys()).encode()
+
+    def _follow_with_pages(self, snapshot: Snapshot, published: Mapping[str, IndexTable] | None) -> None:
+        """Write the web page; with the tables ``published`` only what ``snapshot`` changes of it."""
+        try:
+            if published:
+                try:
+                    web_page.update_web_page(self.repo, snapshot, self.settings, self.signer, published)
+                except StaleCache:
+                    published = None
+            if not published:
+                web_page.write_web_page(self.repo, snapshot, self.settings, self.signer)
+        except OSError as problem:
+            raise Error(
+                f"{problem.filename2 or problem.filename or self.repo}: {problem.strerror}",
+                hint=f"snapshot {snapshot.number} is published, but not its web page: inv build-repo writes it",
+            ) from problem
+        files.write_cache_file(self._page_stamp, self._hash_pages())
+
+    def _lock(self) -> contextlib.AbstractContextManager[None]:
+        return files.lock_file(self.repo / ".lock", waiting=lambda holder: self.say(f"waiting for {holder}"))
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[Callable[..., SnapshotWriter]]:
@@ -103,10 +147,7 @@ class RepositoryWriter:
         before = os.umask(0o022)  # readable by everyone, directories too: a web server runs as another user
         try:
             self.repo.mkdir(parents=True, exist_ok=True)
-            with (
-                pool.without_garbage_collection(),
-                files.lock_file(self.repo / ".lock", waiting=lambda holder: self.say(f"waiting for {holder}")),
-            ):
+            with pool.without_garbage_collection(), self._lock():
                 yield partial(
                     SnapshotWriter,
                     self.repo.absolute(),

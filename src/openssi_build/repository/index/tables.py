@@ -7,8 +7,9 @@ There is a table for each architecture of a component: ``binary-amd64/Packages``
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from hashlib import sha256
+from itertools import chain
 from pathlib import Path
 
 from openssi.core import files
@@ -160,6 +161,7 @@ def load_tables(
                     loaded[part] = IndexTable(table_form(part), chunks, store)
                 if digest.hexdigest() != listed[index].sha256:
                     return None
+                store.joined[tuple(chunk.name for part in parts for chunk in loaded[part].chunks)] = listed[index]
     except (OSError, ValueError, KeyError, TypeError, IndexError, RecursionError, StaleCache):
         return None
     return loaded
@@ -232,3 +234,11 @@ def read_suite_items(
             if not more or control.stanza_value(item, b"Architecture") != b"all":
                 items[table].append(item)
     return items
+
+
+def find_suite_items(
+    tables: Mapping[str, IndexTable], suite: SuiteSettings, select: Callable[[str], bool], keys: Sequence[bytes]
+) -> dict[str, list[bytes]]:
+    """Return what read_suite_items() does, but from ``tables``, and only the items with these ``keys``."""
+    names = filter(select, (parts[0] for parts in suite_layout(suite).values()))
+    return {name: list(chain.from_iterable(tables[name].find(keys).values())) for name in names}

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import html.parser
+import random
+import re
+import shutil
 import urllib.parse
-from collections.abc import Iterator
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 from support.gpg_signer import PlainSigner
 from support.repositories import SmallRepository
 
+from openssi.core.errors import Error
+from openssi_build import client_files
 from openssi_build.repository import web_page
 from openssi_build.repository.snapshot_records import Snapshot
+from openssi_build.repository.snapshots import snapshot_numbers
+from openssi_build.repository.writer import RepositoryWriter
 
 
 class Elements(html.parser.HTMLParser):
@@ -87,44 +92,47 @@ def test_the_files_of_the_page_are_beside_it_and_written_once(published: SmallRe
     assert (published.repo / web_page.PAGE).stat().st_ino == before.st_ino
 
 
+def with_pages(site: SmallRepository) -> RepositoryWriter:
+    site.date += 1
+    return replace(site.writer, pages=True)
+
+
 def test_the_page_is_made_again_only_for_a_reason(published: SmallRepository, monkeypatch: pytest.MonkeyPatch) -> None:
-    rendered: list[int] = []
-    render_pages = web_page.render_pages
-
-    def count(repo: Path, snapshot: Snapshot, *words: Any) -> Iterator[tuple[str, str]]:
-        rendered.append(snapshot.number)
-        return render_pages(repo, snapshot, *words)
-
-    def update(*new: Path) -> None:
-        web_page.update_web_page(published.repo, published.publish(*new), published.settings, PlainSigner())
-
-    monkeypatch.setattr(web_page, "render_pages", count)
-    update()
-    update()
-    assert rendered == [1]
+    render_pages = Mock(side_effect=web_page.render_pages)
+    monkeypatch.setattr(web_page, "render_pages", render_pages)
+    with_pages(published).publish([])
+    with_pages(published).publish([])
+    assert render_pages.call_count == 1
     published.publish(published.deb("three"))  # and then it was interrupted
-    update()
-    assert rendered == [1, 2]
+    with_pages(published).publish([])
+    assert render_pages.call_count == 2
     (published.repo / "openssi-archive-keyring.gpg").write_bytes(b"as it was before a key was renewed")
-    update()
-    update(published.deb("four"))
-    assert rendered == [1, 2, 2, 3]
+    with_pages(published).publish([])
+    with_pages(published).publish([published.deb("four")])
+    assert [call.args[1].number for call in render_pages.call_args_list] == [1, 2, 2, 3]
 
 
 def test_pages_with_an_old_key_are_made_again_after_an_interruption(
     published: SmallRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    snapshot = published.publish()
-    web_page.write_web_page(published.repo, snapshot, published.settings, PlainSigner())
+    published.writer.write_pages()
     page = published.repo / web_page.PAGE
-    old, signer = page.read_text(), PlainSigner()
-    monkeypatch.setattr(signer, "public_keys", lambda: b"a renewed key")
+    old = page.read_text()
+    monkeypatch.setattr(published.signer, "public_keys", lambda: b"a renewed key")
     with monkeypatch.context() as interrupted:
         interrupted.setattr(web_page, "render_pages", Mock(side_effect=KeyboardInterrupt))
         with pytest.raises(KeyboardInterrupt):
-            web_page.update_web_page(published.repo, snapshot, published.settings, signer)
-    web_page.update_web_page(published.repo, snapshot, published.settings, signer)
+            with_pages(published).publish([])
+    with_pages(published).publish([])
     assert page.read_text() != old
+
+
+def test_the_error_of_a_page_that_cannot_be_written_says_that_the_packages_are_published(
+    published: SmallRepository,
+) -> None:
+    (published.repo / web_page.PAGE).mkdir()
+    with pytest.raises(Error, match=r"index\.html.*snapshot 2 is published, but not its web page"):
+        with_pages(published).publish([published.deb("three")])
 
 
 def test_without_an_address_the_page_says_what_to_put(published: SmallRepository) -> None:
@@ -160,22 +168,68 @@ def test_every_link_leads_to_a_file_and_nothing_comes_from_elsewhere(published: 
     assert "mirror.example.net" not in text
 
 
-def test_many_packages_are_listed_on_pages_of_their_own(
-    published: SmallRepository, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def many(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SmallRepository:
+    """A repository with pages of about four packages."""
     monkeypatch.setattr(web_page, "_MOST", 3)
-    new = [published.deb(name, changes="* Same") for name in ("libtwo", "python3-two", "lib")]
-    snapshot = published.publish(*new, published.source("two", "1.10-1", ["two"]))
-    web_page.write_web_page(published.repo, snapshot, published.settings, PlainSigner())
-    names = {"packages-l.html", "packages-libt.html", "packages-o.html", "packages-python3-t.html", "packages-t.html"}
-    assert {path.name for path in published.repo.glob("*.html")} == {web_page.PAGE} | names
-    assert broken_links(published.repo) == []
-    assert ".deb" not in (published.repo / web_page.PAGE).read_text()
-    assert 'href="packages-l.html#trixie-lib"' in (published.repo / "packages-libt.html").read_text()
-    before = {path: path.stat().st_ino for path in published.repo.glob("*.html")}
-    web_page.write_web_page(published.repo, published.publish(published.deb("zero")), published.settings, PlainSigner())
-    changed = {path.name for path in published.repo.glob("*.html") if path.stat().st_ino != before.get(path)}
-    assert changed == {web_page.PAGE, "packages-z.html"}
+    monkeypatch.setattr(web_page, "_MEAN", 4)
+    site = SmallRepository(tmp_path, keep=2)
+    new = [site.deb(f"p{number:02}", changes="* Same") for number in range(20, 80, 2)]
+    with_pages(site).publish([*new, site.source("p20", "1.0-1", ["p20"])])
+    return site
+
+
+def read_pages(repo: Path) -> dict[str, str]:
+    return {path.name: path.read_text() for path in (*repo.glob("*.html"), *repo.glob("*.atom"))}
+
+
+def render_all(site: SmallRepository, snapshot: Snapshot) -> dict[str, str]:
+    keys = site.signer.client_fingerprints, site.signer.public_keys()
+    return dict(web_page.render_pages(site.repo, snapshot, site.settings, *keys))
+
+
+def test_many_packages_are_listed_on_pages_of_their_own(many: SmallRepository, monkeypatch: pytest.MonkeyPatch) -> None:
+    pages = read_pages(many.repo)
+    lists = re.findall(r'href="(packages-[^"]*)"', pages[web_page.PAGE])
+    assert len(lists) > 3
+    listed = [name for page in lists for name in re.findall(r'<dl id="trixie-(p\d+)"', pages[page])]
+    assert listed == [f"p{number}" for number in range(20, 80, 2)]
+    assert broken_links(many.repo) == []
+    assert ".deb" not in pages[web_page.PAGE]
+    assert 'href="#trixie-source-p20"' in pages[lists[0]]
+    assert all(pages[page].count("* Same") == 1 for page in lists)
     monkeypatch.undo()
-    web_page.write_web_page(published.repo, published.publish(), published.settings, PlainSigner())
-    assert [path.name for path in published.repo.glob("*.html")] == [web_page.PAGE]
+    many.writer.write_pages()
+    assert [path.name for path in many.repo.glob("*.html")] == [web_page.PAGE]
+
+
+def test_a_publish_makes_the_lists_of_its_packages_alone_and_all_are_right(
+    many: SmallRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    chance = random.Random(1)
+    for step in range(12):
+        name = f"p{chance.randrange(100):02}"
+        with monkeypatch.context() as patch:
+            patch.setattr(web_page, "render_pages", Mock(side_effect=AssertionError))
+            if step % 6 == 5:
+                snapshot = with_pages(many).republish(snapshot_numbers(many.repo)[-3])
+            else:
+                new = many.deb(name, f"2.{step}", chance.choice(("all", "amd64", "arm64")), changes="* New")
+                snapshot = with_pages(many).publish([new if step % 4 else many.source(name, f"2.{step}-1", [name])])
+        assert read_pages(many.repo) == render_all(many, snapshot)
+
+
+def test_a_list_that_somebody_else_has_written_is_made_again(many: SmallRepository) -> None:
+    max(many.repo.glob("packages-*.html"), key=lambda path: path.stat().st_size).write_text("by other settings")
+    snapshot = with_pages(many).publish([many.deb("p99")])
+    assert read_pages(many.repo) == render_all(many, snapshot)
+
+
+def test_all_lists_follow_a_change_of_the_templates(
+    many: SmallRepository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows = shutil.copytree(client_files.TEMPLATES, tmp_path / "templates") / "package_rows.html.j2"
+    rows.write_text(rows.read_text().replace("<dt>Changes", "<dt>News"))
+    monkeypatch.setattr(client_files, "TEMPLATES", rows.parent)
+    snapshot = with_pages(many).publish([many.deb("p99")])
+    assert read_pages(many.repo) == render_all(many, snapshot)
