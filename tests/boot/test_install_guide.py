@@ -413,7 +413,7 @@ def test_a_network_cut_of_a_minute_is_noticed_and_what_was_written_is_there(walk
     walk.reached.add("cut")
 
 
-def test_4_4_a_node_waits_for_the_init_node_that_is_upgraded_and_reboots_and_loses_nothing(
+def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added_and_removed(
     walk: Tour, project: Project, tmp_path: Path
 ) -> None:
     walk.needs("cut")
@@ -426,42 +426,13 @@ def test_4_4_a_node_waits_for_the_init_node_that_is_upgraded_and_reboots_and_los
         fetch = f"/usr/lib/apt/apt-helper download-file {url}/$name.deb /root/$name.deb"
         walk.ok(f"for name in {' '.join(_UPGRADED)}; do {fetch} || break; done >/dev/null 2>&1; ls /root/*.deb")
     walk.ok("dpkg --install /root/*.deb 2>&1 | tail -n 3; rm /root/*.deb; cd /")
-    written = walk.numbers()
-    heard = len(walk.lab.machines[2].text)
-    walk.one.send("reboot\n")
-    walk.come_back()
-    walk.until("cluster -v", r"^2: UP", BOOT_S)
-    walk.goes_on()
-    assert walk.numbers() > written
-    output = walk.lab.machines[2].text[heard:]
-    assert re.search(r"nfs: server 10\.10\.0\.254 not responding[\s\S]*nfs: server 10\.10\.0\.254 OK", output)
-    # Node 2 gives up what it has in memory of its programs, and reads the replaced files again.
-    reclaim = "for slice in /sys/fs/cgroup/*.slice; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
-    walk.ok(f"onnode 2 sh -c '{reclaim}; systemctl --failed --no-legend; busctl list >/dev/null'")
-    assert _daemons_of_node_2(walk) == running
-    assert failed_units(walk.ok("onnode 2 systemctl --failed --no-pager | cat")) == 0
-    walk.goes_on()
-    walk.reached.add("4.4")
-
-
-def _daemons_of_node_2(walk: Tour) -> list[str]:
-    """Return the process numbers of _DAEMONS there."""
-    numbers = re.findall(
-        r"^MainPID=([1-9]\d*)", walk.ok(f"onnode 2 systemctl show --property=MainPID {_DAEMONS}"), re.M
-    )
-    assert len(numbers) == len(_DAEMONS.split())
-    return numbers
-
-
-def test_the_power_of_the_init_node_fails_while_nodes_are_added_and_removed(walk: Tour) -> None:
-    walk.needs("4.4")
     add = f"ssi-addnode --yes --node-number 9 --mac {machines.machine_mac(9)} --boot-protocol P"
     walk.one.send(f"while {add} && ssi-rmnode --yes 9; do echo round $((n+=1)); done\n")
     walk.one.wait(r"^round 2", BOOT_S)  # the third round is under way; the rest holds wherever in it the power fails
     walk.one.kill()
     walk.come_back()
     walk.until("cluster -v", r"^2: UP", BOOT_S)
-    walk.goes_on()
+    _expect_node_2_to_go_on(walk, running)
     assert walk.failed_units() == 0
     # The node is in or out; either way the next command goes on from there.
     if re.search(r"^9\s", walk.ok("cat /etc/clustertab"), re.MULTILINE):
@@ -472,6 +443,42 @@ def test_the_power_of_the_init_node_fails_while_nodes_are_added_and_removed(walk
         r"node9|\.(new|old)-", walk.ok("cat /etc/hosts /etc/clustertab /etc/fstab; ls -A /cluster /tftpboot/ssi")
     )
     walk.reached.add("power")
+
+
+def test_4_4_a_node_waits_for_the_init_node_that_reboots_and_loses_nothing(walk: Tour) -> None:
+    walk.needs("power")
+    running = _daemons_of_node_2(walk)  # they still use the files from before the upgrade
+    written = walk.numbers()
+    heard = len(walk.lab.machines[2].text)
+    walk.one.send("reboot\n")
+    walk.come_back()
+    walk.until("cluster -v", r"^2: UP", BOOT_S)
+    walk.goes_on()
+    assert walk.numbers() > written
+    output = walk.lab.machines[2].text[heard:]
+    assert re.search(r"nfs: server 10\.10\.0\.254 not responding[\s\S]*nfs: server 10\.10\.0\.254 OK", output)
+    _expect_node_2_to_go_on(walk, running)
+    walk.reached.add("4.4")
+
+
+def _expect_node_2_to_go_on(walk: Tour, running: list[str]) -> None:
+    """Fail unless its writer and its daemons, which have the process numbers ``running``, go on."""
+    walk.goes_on()
+    # Node 2 gives up what it has in memory of its programs, and reads the replaced files again.
+    reclaim = "for slice in /sys/fs/cgroup/*.slice; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
+    walk.ok(f"onnode 2 sh -c '{reclaim}; systemctl --failed --no-legend; busctl list >/dev/null'")
+    assert _daemons_of_node_2(walk) == running
+    assert failed_units(walk.ok("onnode 2 systemctl --failed --no-pager | cat")) == 0
+    walk.goes_on()
+
+
+def _daemons_of_node_2(walk: Tour) -> list[str]:
+    """Return the process numbers of _DAEMONS there."""
+    numbers = re.findall(
+        r"^MainPID=([1-9]\d*)", walk.ok(f"onnode 2 systemctl show --property=MainPID {_DAEMONS}"), re.M
+    )
+    assert len(numbers) == len(_DAEMONS.split())
+    return numbers
 
 
 def test_4_1_the_server_runs_on_the_interconnect(walk: Tour) -> None:
