@@ -320,6 +320,16 @@ def test_a_buildinfo_of_another_build_is_refused(project: Project, field: str, o
     assert published(project) == {"one_1.0_amd64.deb"}
 
 
+def test_a_link_beside_a_dsc_is_taken_for_the_file_with_its_hash_alone(project: Project) -> None:
+    source = SmallRepository(project.root / "elsewhere").source("tool", "1.0-1", ["tool"])
+    part, other = source.with_name("tool_1.0.orig.tar.xz"), source.with_name("other")
+    other.write_text("not the upstream tarball")
+    part.unlink()
+    part.symlink_to(other.name)
+    with pytest.raises(Error, match=r"/other: size or SHA256 differs from tool_1\.0-1\.dsc"):
+        history.add_packages(project, [str(source)])
+
+
 def test_a_pattern_does_not_enter_a_directory_by_a_link_that_it_finds(project: Project) -> None:
     elsewhere = SmallRepository(project.root / "elsewhere").deb("tool").parent
     (project.root / "vendor").mkdir()
