@@ -11,7 +11,6 @@ import socket
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 from pathlib import Path
 
 from openssi.core.errors import Error
@@ -50,12 +49,12 @@ def list_open_ports(address: str) -> frozenset[Port]:
 
     Nothing tells a UDP server from a client that sends without a connection, whose port is first_client_port() or higher.
     """
-    ports = set()
+    ports, packed = set(), socket.inet_aton(address)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:
         for protocol in PROTOCOLS:
             for family in (socket.AF_INET, socket.AF_INET6):
                 for message in _dump(kernel, protocol, family):
-                    number = _accepting_port(message, family, IPv4Address(address).packed)
+                    number = _accepting_port(message, family, packed)
                     if number:
                         ports.add(Port(protocol, number))
     return frozenset(ports)
