@@ -165,6 +165,20 @@ def test_without_its_cache_the_next_publish_goes_on_from_the_tree(made: SmallRep
     assert added == before
 
 
+@pytest.mark.parametrize("damaged", [False, True])
+def test_an_index_that_has_not_changed_is_the_file_of_the_snapshot_before_unless_that_is_damaged(
+    damaged: bool, tmp_path: Path
+) -> None:
+    site, name = SmallRepository(tmp_path), "dists/trixie/main/binary-amd64/Packages.xz"
+    first = site.repo / site.publish(site.deb("one")).directory / name
+    content = first.read_bytes()
+    if damaged:
+        first.write_bytes(content[:-1])
+    second = site.repo / site.publish(site.deb("two", architecture="arm64")).directory / name
+    assert second.samefile(first) != damaged
+    assert (site.repo / name).read_bytes() == second.read_bytes() == content
+
+
 def test_a_compressed_chunk_of_the_cache_under_the_name_of_another_is_not_published(tmp_path: Path) -> None:
     site = SmallRepository(tmp_path)
     site.publish(site.deb("one"))

@@ -21,23 +21,35 @@ from openssi_build.repository.pool import IncomingFile, IncomingPackage
 _JOURNAL = ".incoming"  # lists the pool files of an unfinished publish; it exists also if only boot images are added
 
 
-def note_listed_files(
-    tables: dict[str, IndexTable], known: Mapping[str, FileNote] | None = None
-) -> dict[str, FileNote]:
-    """Return a note on every file that ``tables`` name: the one in ``known``, which spares reading the file, if it has the
-    listed size and hash, else one without time and inode, so that the file will be read.
+class PoolNotes(dict[str, FileNote]):
+    """A note on every file that ``tables`` name, by its path.
+
+    It is the one in ``known``, which spares reading the file, if that has the listed size and hash; else one without time and
+    inode, so that the file will be read.
     """
-    known = known or {}
-    notes = {}
-    for name, table in tables.items():
-        if has_stanzas(name):
-            for text in table.texts():
-                for path, size, digest in control.list_indexed_files(text):
-                    note = known.get(path)
-                    if not note or note.sha256 != digest or note.size != size:
-                        note = FileNote(size, 0, 0, digest)
-                    notes[path] = note
-    return notes
+
+    def __init__(self, tables: Mapping[str, IndexTable], known: Mapping[str, FileNote] | None = None) -> None:
+        known = known or {}
+        self._paths: dict[str, list[str]] = {}  # by the name of a chunk: suites share most of theirs
+        for table in _select_stanzas(tables):
+            for chunk in table.chunks:
+                if chunk.name not in self._paths:
+                    listed = control.list_indexed_files(table.read_text(chunk))
+                    self._paths[chunk.name] = [path for path, _, _ in listed]
+                    for path, size, digest in listed:
+                        note = known.get(path)
+                        if not note or note.sha256 != digest or note.size != size:
+                            note = FileNote(size, 0, 0, digest)
+                        self[path] = note
+
+    def select(self, tables: Mapping[str, IndexTable]) -> dict[str, FileNote]:
+        """Return the notes on the files that ``tables`` name, which are among those that these notes were made of."""
+        chunks = (chunk for table in _select_stanzas(tables) for chunk in table.chunks)
+        return {path: self[path] for chunk in chunks for path in self._paths[chunk.name]}
+
+
+def _select_stanzas(tables: Mapping[str, IndexTable]) -> list[IndexTable]:
+    return [table for name, table in tables.items() if has_stanzas(name)]
 
 
 def check_pool(repository: Path, notes: dict[str, FileNote]) -> bool:

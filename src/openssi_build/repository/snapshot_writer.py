@@ -104,13 +104,13 @@ class SnapshotWriter:
             del settings["suite_tables"]
         return sha256(json.dumps([settings, keys, sorted(self.signer.fingerprints)]).encode()).hexdigest()[:16]
 
-    def _load_state(self) -> tuple[dict[str, FileNote], dict[str, IndexTable]]:
+    def _load_state(self) -> tuple[placing.PoolNotes, dict[str, IndexTable]]:
         """Return the notes on the pool and the tables: from the cache if it is of this state, else from the published tree."""
         read = tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store)
         cached = read_notes(self.cache / "pool") if read else {}
         if read is None:
             read = tables.read_published_tables(self.repo, self.settings, self.store)
-        return placing.note_listed_files(read, cached), read
+        return placing.PoolNotes(read, cached), read
 
     def add(
         self,
@@ -274,7 +274,7 @@ class SnapshotWriter:
         """Return the notes on the files that a component, SUITE/COMPONENT, names."""
         if len(self.settings.places) == 1:
             return self.notes
-        return placing.note_listed_files(tables.select_place(self.tables, place))
+        return self.notes.select(tables.select_place(self.tables, place))
 
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages of one suite in another one; see RepositoryWriter.promote()."""
@@ -339,7 +339,7 @@ class SnapshotWriter:
         if old == new and boot == self.boot:
             return self.before
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
-        self.notes = placing.note_listed_files(edited)
+        self.notes = placing.PoolNotes(edited)
         placing.check_pool(self.repo, self.notes)
         image_versions.list_image_sums(self.repo, boot)
         changes = publish_changes.compare_stanzas(before, new, self.settings.main_place)
@@ -366,7 +366,8 @@ class SnapshotWriter:
         snapshot = None
         try:
             staging = snapshots.stage_snapshot(self.repo)
-            written = indexes.write_indexes(staging, edited, self.settings, self.store)
+            before = self.repo / self.before.directory if self.before else None
+            written = indexes.write_indexes(staging, edited, self.settings, self.store, before)
             digests = {path: index.sha256 for path, index in written.items()}
             snapshot = self._snapshot(digests, changes, edited, boot.listed, note)
             listed = written | image_versions.list_image_sums(self.repo, boot.listed)

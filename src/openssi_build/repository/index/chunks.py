@@ -75,9 +75,13 @@ class IndexTable:
         chunks = [_store_chunk(form, chunk, texts) for chunk in cut_chunks(items, form.target)]
         return cls(form, tuple(chunks), texts)
 
+    def read_text(self, chunk: Chunk) -> bytes:
+        """Return the text of one of the chunks."""
+        return self._texts.text(chunk.name)
+
     def texts(self) -> Iterator[bytes]:
         """Yield the text of each chunk in order."""
-        return (self._texts.text(chunk.name) for chunk in self.chunks)
+        return map(self.read_text, self.chunks)
 
     def items(self) -> Iterator[bytes]:
         """Yield all items in order."""
@@ -85,7 +89,7 @@ class IndexTable:
             yield from self._items(chunk)
 
     def _items(self, chunk: Chunk) -> list[bytes]:
-        return self.form.split(self._texts.text(chunk.name))
+        return self.form.split(self.read_text(chunk))
 
     def _span(self, key: SortKey) -> range:
         """Return the chunks that hold ``key``, or the one that it falls into."""

@@ -8,6 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from openssi.core import files
+from openssi_build.cache import read_private_file
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.release import ListedFile, ReleaseSigner
 from openssi_build.repository.index import tables
@@ -17,13 +18,18 @@ from openssi_build.settings import RepositorySettings, SuiteSettings
 
 
 def write_indexes(
-    staging: Path, edited: Mapping[str, IndexTable], settings: RepositorySettings, store: ChunkStore
+    staging: Path,
+    edited: Mapping[str, IndexTable],
+    settings: RepositorySettings,
+    store: ChunkStore,
+    before: Path | None,
 ) -> dict[str, ListedFile]:
     """Write every index in every compressed form below ``staging``; return size and hash by path, plain forms included.
 
     Release must list the plain form of an index though no such file exists: otherwise apt ignores the index without a
-    message. Indexes with equal content are hard links to one file.
+    message. Indexes with equal content are hard links to one file, also to that of the snapshot in the directory ``before``.
     """
+    earlier = tables.read_listed_files(before, settings) if before else {}
     written: dict[tuple[str, ...], tuple[ListedFile, dict[str, ListedFile], Path]] = {}
     indexes: dict[str, ListedFile] = {}
     for path, parts in tables.index_layout(settings).items():
@@ -37,13 +43,28 @@ def write_indexes(
         else:
             plain = store.joined.get(names) or _hash_plain(names, store)
             effort = tables.table_form(parts[0]).effort
-            forms = {
-                suffix: _write_form(f"{target}.{suffix}", names, suffix, store, effort) for suffix in settings.compress
-            }
+            forms = {}
+            for suffix in settings.compress:
+                name = f"{path}.{suffix}"
+                # Only where the cache fits: a publish without it makes all files again.
+                unchanged = names in store.joined and earlier.get(path) == plain and name in earlier
+                if before and unchanged and _link_if_intact(before / name, staging / name, earlier[name]):
+                    forms[suffix] = earlier[name]
+                else:
+                    forms[suffix] = _write_form(f"{target}.{suffix}", names, suffix, store, effort)
             written[names] = plain, forms, target
         indexes[path] = plain
         indexes |= {f"{path}.{suffix}": index for suffix, index in forms.items()}
     return indexes
+
+
+def _link_if_intact(source: Path, target: Path, listed: ListedFile) -> bool:
+    """Make ``target`` a hard link to ``source`` and return True, if that is a file of ours with the ``listed`` hash."""
+    content = read_private_file(str(source))
+    if content is None or sha256(content).hexdigest() != listed.sha256:
+        return False
+    os.link(source, target)
+    return True
 
 
 def _hash_plain(names: tuple[str, ...], store: ChunkStore) -> ListedFile:

@@ -158,4 +158,7 @@ def read_notes(path: Path) -> dict[str, FileNote]:
 def write_notes(path: Path, notes: dict[str, FileNote]) -> None:
     """Write ``notes`` to ``path``, for read_notes()."""
     with files.replace_file(path, durable=False) as stream:
-        stream.writelines(("\t".join((name, *map(str, note))) + "\n").encode() for name, note in notes.items())
+        lines = (
+            f"{name}\t{size}\t{mtime}\t{inode}\t{digest}\n" for name, (size, mtime, inode, digest) in notes.items()
+        )
+        stream.writelines(map(str.encode, lines))

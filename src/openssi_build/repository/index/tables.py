@@ -149,29 +149,44 @@ def load_tables(
     path: Path, directory: Path, settings: RepositorySettings, store: ChunkStore
 ) -> dict[str, IndexTable] | None:
     """Return the tables that save_tables() saved, or None if their texts are not those that the Releases of ``directory`` list."""
-    listed = {path: file for suite in settings.suites for path, file in _read_listed(directory, suite).items()}
+    listed = read_listed_files(directory, settings)
     loaded: dict[str, IndexTable] = {}
+    chunks: dict[str, Chunk] = {}
     try:
         names = json.loads(path.read_bytes())
         for index, parts in index_layout(settings).items():
-            if not loaded.keys() >= set(parts):
-                digest = sha256()
-                for part in parts:
-                    chunks = tuple(_load_chunk(name, table_form(part), store, digest.update) for name in names[part])
-                    loaded[part] = IndexTable(table_form(part), chunks, store)
-                if digest.hexdigest() != listed[index].sha256:
-                    return None
-                store.joined[tuple(chunk.name for part in parts for chunk in loaded[part].chunks)] = listed[index]
+            if loaded.keys() >= set(parts):
+                continue
+            form, joined = table_form(parts[0]), tuple(name for part in parts for name in names[part])
+            if joined not in store.joined:  # else another suite or architecture has the same
+                store.joined[joined] = _load_chunks(joined, form, store, chunks)
+            if store.joined[joined] != listed[index]:
+                raise StaleCache(f"{path}: not of {index}")
+            loaded |= {part: IndexTable(form, tuple(chunks[name] for name in names[part]), store) for part in parts}
     except (OSError, ValueError, KeyError, TypeError, IndexError, RecursionError, StaleCache):
+        store.joined.clear()
         return None
     return loaded
 
 
-def _load_chunk(name: str, form: TableForm, store: ChunkStore, check: Callable[[bytes], None]) -> Chunk:
-    """Return the chunk that is stored as ``name``; ``check`` gets its text."""
-    text = store.read_unchecked(name)
-    check(text)
-    return Chunk(name, len(text), form.key(text[: text.index(b"\n") + 1]))  # the first line of an item has its key
+def _load_chunks(
+    names: Iterable[str], form: TableForm, store: ChunkStore, chunks: dict[str, Chunk]
+) -> release.ListedFile:
+    """Put the chunks that are stored as ``names`` into ``chunks``, and return size and hash of their texts together."""
+    digest, size = sha256(), 0
+    for name in names:
+        text = store.read_unchecked(name)
+        digest.update(text)
+        size += len(text)
+        chunks[name] = Chunk(
+            name, len(text), form.key(text[: text.index(b"\n") + 1])
+        )  # the first line of an item has its key
+    return release.ListedFile(size, digest.hexdigest())
+
+
+def read_listed_files(directory: Path, settings: RepositorySettings) -> dict[str, release.ListedFile]:
+    """Return the files that the Releases of all suites list, by path below ``directory``."""
+    return {path: file for suite in settings.suites for path, file in _read_listed(directory, suite).items()}
 
 
 def _read_listed(directory: Path, suite: SuiteSettings) -> dict[str, release.ListedFile]:
