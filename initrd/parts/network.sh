@@ -232,12 +232,14 @@ find_other_owner() {
     return $found
 }
 
+# A route that is there stays: that to the interconnect itself, and one of ssi.route= against DHCP's. An entry may repeat one.
 add_routes() {
     while [ -n "$2" ]; do
         router="via $2"
         [ "$2" != 0.0.0.0 ] || router=
         # shellcheck disable=SC2086 # two words or none
-        ip route replace "$1" $router dev "$interface" || complain "the route to $1 over $2 is refused: is that router on $address?"
+        ip route add "$1" $router dev "$interface" 2>/dev/null || ip route show "$1" 2>/dev/null | grep -q . ||
+            complain "the route to $1 over $2 is refused: expected a network, and a router in that of $address"
         shift 2
     done
 }

@@ -250,10 +250,14 @@ def test_the_interconnect_is_a_vlan_with_the_mtu_and_routes_of_dhcp(
         "ip link add link eth0 name eth0.7 type vlan id 7; ip addr add 10.10.7.1/24 dev eth0.7; ip link set eth0.7 up"
     )
     server.do(f"printf '{_UDHCPD_VLAN}' >/run/vlan.conf; udhcpd -S /run/vlan.conf")
-    node = boot(make("virtio_net"), "ssi.vlan=7 ssi.rescue", *_card(server, "virtio-net-pci"))
+    node = boot(
+        make("virtio_net"), "ssi.vlan=7 ssi.rescue ssi.route=10.10.7.0/24,10.10.7.9", *_card(server, "virtio-net-pci")
+    )
     node.wait(rf"interconnect up: eth0\.7 {MAC} 10\.10\.7\.\d+/24", TIMEOUT, fail=FAILS)
     node.wait("nothing is mounted", TIMEOUT)
-    assert "10.77.0.0/16 via 10.10.7.9 dev eth0.7" in node.command("ip route")[1]
+    routes = node.command("ip route")[1]
+    assert "10.77.0.0/16 via 10.10.7.9 dev eth0.7" in routes
+    assert "10.10.7.0/24 dev eth0.7" in routes  # nothing takes the place of the route to the interconnect
     assert node.command("cat /sys/class/net/eth0*/mtu")[1].split() == ["9000", "9000"]
 
 
