@@ -15,7 +15,7 @@ from openssi.core import files
 from openssi.core.platforms import ARCHITECTURES
 from openssi.core.templates import open_templates
 from openssi_build import client_files
-from openssi_build.repository import snapshot_feed, snapshot_records, snapshots, suite_sections
+from openssi_build.repository import snapshot_feed, snapshot_records, snapshots
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.release import ReleaseSigner
 from openssi_build.repository.index import tables
@@ -148,9 +148,9 @@ def _format_list(repo: Path) -> str:
 
 
 def hash_page_state(repo: Path, settings: RepositorySettings, keyring: bytes) -> str:
-    """Return a digest that changes with each file beside the indexes, and with all that it is made from, this program too."""
+    """Return a digest that changes with each file beside the indexes, and with all that it is made from, this package's code too."""
     names = {PAGE, SOURCES, PREFERENCES, _KEYRING, snapshot_feed.FEED, snapshot_records.LIST}
-    program = (*map(Path, (__file__, suite_sections.__file__)), *sorted(client_files.TEMPLATES.iterdir()))
+    program = sorted((*Path(__file__).parent.rglob("*.py"), *client_files.TEMPLATES.iterdir()))
     written = [repo / name for name in sorted(names | _find_lists(repo))]
     states = (path.lstat() for path in (*program, *written) if path.exists())
     identities = [(status.st_ino, status.st_size, status.st_ctime_ns) for status in states]

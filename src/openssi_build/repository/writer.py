@@ -108,6 +108,7 @@ class RepositoryWriter:
             try:
                 snapshot = change(writer := start(discard_cache=discard_cache))
             except StaleCache:
+                current = False  # the snapshot may be public by now
                 snapshot = change(writer := start(discard_cache=True))
             if pages and (snapshot.new or not current):
                 self._follow_with_pages(snapshot, writer.tables if current else None)

@@ -27,7 +27,8 @@ def write_indexes(
     """Write every index in every compressed form below ``staging``; return size and hash by path, plain forms included.
 
     Release must list the plain form of an index though no such file exists: otherwise apt ignores the index without a
-    message. Indexes with equal content are hard links to one file, also to that of the snapshot in the directory ``before``.
+    message. Indexes with equal content are hard links to one file, those of suites also to that of the snapshot in the directory
+    ``before``.
     """
     earlier = tables.read_listed_files(before, settings) if before else {}
     written: dict[tuple[str, ...], tuple[ListedFile, dict[str, ListedFile], Path]] = {}
