@@ -18,7 +18,8 @@ echo 1 >run/ssi/nodenum
 cp /nodes/shared/cluster/etc/cluster.toml cluster/etc/
 cp /cvip/systemd/openssi-nfs.service etc/systemd/system/
 cp -r /openssi-nfs.service.d etc/systemd/system/
-printf '[Unit]\nDefaultDependencies=no\n[Service]\nStandardOutput=append:/nfs.log\nStandardError=inherit\n' \
+# On a busy host a start or a reload takes longer than systemd's 90 s; the test has a limit of its own.
+printf '[Unit]\nDefaultDependencies=no\n[Service]\nTimeoutStartSec=infinity\nStandardOutput=append:/nfs.log\nStandardError=inherit\n' \
     >etc/systemd/system/openssi-nfs.service.d/test.conf
 echo '[Unit]' >etc/systemd/system/default.target
 cp /stop-outside .
