@@ -1,6 +1,6 @@
 """record-transitions: on the init node, record which nodes came and went, print it on the console, run the hooks.
 
-Called at every change that the membership agent sees, and once more when a new agent has heard of all others. It
+Called after the changes that the membership agent sees, and once more when a new agent has heard of all others. It
 compares the members with the history, so a call too many or too few changes nothing.
 """
 
@@ -37,6 +37,7 @@ def main(argv: Sequence[str]) -> int:
         settled.touch()
     # One at a time: a hook may take long, and the next call does the rest.
     with files.lock_file(root / "run/ssi/transitions.lock"):
+        (root / "run/ssi/record-due").unlink(missing_ok=True)  # member-event starts another one for the next change
         came_up = record_transitions(root, settled=settled.exists())
     renew_boot_devices(root, came_up)
     if (root / "run/systemd/system").is_dir() and not derived_files.has_current_exports(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.tools import ROOT
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, eventually
 
 from openssi.core import run
 
@@ -31,17 +31,12 @@ def place(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.parametrize(
-    ("event", "calls"),
-    [("member-failed", []), ("member-join", ["--no-block reload openssi-membership.service"])],
-)
-def test_the_view_is_new_and_the_agent_goes_on_while_hooks_run(place: Path, event: str, calls: list[str]) -> None:
-    for connection in ("run/ssi/connections/onnode-10.0.0.2", "run/user/1000/onnode-10.0.0.2"):
-        (place / connection).touch()
+def report(place: Path, event: str) -> None:
+    """Call the program as the agent does for ``event`` of node 2."""
     script = (ROOT / "node/usr/lib/openssi/member-event").read_text()
-    script = script.replace("/usr/lib/openssi/record-transitions", "/bin/record")
+    script = script.replace("/usr/lib/openssi/record-transitions", f"{place}/bin/record")
     script = script.replace("/usr/lib/openssi/", f"{ROOT}/node/usr/lib/openssi/")
-    for directory in ("/run/", "/cluster/", "/bin/record"):
+    for directory in ("/run/", "/cluster/"):
         script = script.replace(f" {directory}", f" {place}{directory}").replace(
             f"<{directory}", f"<{place}{directory}"
         )
@@ -51,12 +46,39 @@ def test_the_view_is_new_and_the_agent_goes_on_while_hooks_run(place: Path, even
         "SERF_EVENT": event,
         "OPENSSI_ROOT": str(place),
     }
+    status = run.run_status(["sh", "-c", script], env=environment, input=b"node2 10.0.0.2 \n", timeout=PATIENCE_S)
+    assert status == (0, b"", b"")
+
+
+@pytest.mark.parametrize(
+    ("event", "calls"),
+    [("member-failed", []), ("member-join", ["--no-block reload openssi-membership.service"])],
+)
+def test_the_view_is_new_and_the_agent_goes_on_while_hooks_run(place: Path, event: str, calls: list[str]) -> None:
+    for connection in ("run/ssi/connections/onnode-10.0.0.2", "run/user/1000/onnode-10.0.0.2"):
+        (place / connection).touch()
     try:
-        status = run.run_status(["sh", "-c", script], env=environment, input=b"node2 10.0.0.2 \n", timeout=PATIENCE_S)
+        report(place, event)
     finally:
         (place / "end").touch()
-    assert status == (0, b"", b"")
     assert (place / "run/ssi/members.json").read_text() == "key sees all\n"
     assert not list(place.rglob("onnode-*"))
     (place / "calls").touch()
     assert (place / "calls").read_text().splitlines() == calls
+
+
+def test_many_changes_start_one_record_and_another_once_that_has_read_the_members(place: Path) -> None:
+    (place / "bin/systemd-run").write_text(f"#!/bin/sh\necho started >>{place}/records\n")
+    for _ in range(5):
+        report(place, "member-update")
+    assert (place / "records").read_text() == "started\n"
+    (place / "run/ssi/record-due").unlink()
+    report(place, "member-update")
+    assert (place / "records").read_text() == "started\n" * 2
+
+
+@pytest.mark.parametrize("program", ["systemd-run", "record"])
+def test_a_record_that_fails_does_not_keep_the_next_one_from_starting(place: Path, program: str) -> None:
+    (place / "bin" / program).write_text("#!/bin/sh\nexit 1\n")
+    report(place, "member-update")
+    eventually(lambda: not (place / "run/ssi/record-due").exists(), "the end of the record")

@@ -164,8 +164,10 @@ def test_a_node_that_is_up_keeps_its_root_whatever_the_table_says(tree: Path, mo
     calls: list[list[str]] = []
     monkeypatch.setattr("openssi.core.run.run", lambda argv, **_: calls.append(argv))
     (tree / "run/systemd/system").mkdir(parents=True)
+    (tree / "run/ssi/record-due").touch()
     assert invoke(monkeypatch, record_transitions) == 0
     assert calls == []
+    assert not (tree / "run/ssi/record-due").exists()  # else member-event would start no other
     path.write_text(path.read_text().replace("10.0.0.22:", "10.0.0.8:"))  # it has booted
     assert invoke(monkeypatch, record_transitions) == 0
     assert [argv[-1] for argv in calls] == ["openssi-refresh.service"]
