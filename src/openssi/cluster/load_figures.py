@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import platform
 import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
@@ -64,7 +63,7 @@ def measure_load(root: Path, number: int) -> Load:
         memory_mib=int(memory["MemTotal"].split()[0]) // 1024,
         free_mib=int(memory["MemAvailable"].split()[0]) // 1024,
         uptime_s=int(float((root / "proc/uptime").read_text().split()[0])),
-        kernel=platform.release(),
+        kernel=os.uname().release,
         tasks=int(running.split("/")[1]),
         outdated=_outdated(root),
         pressure=_pressure(root),

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from ClusterShell.Event import EventHandler
-from ClusterShell.NodeSet import NodeSet
-from ClusterShell.Task import task_self
-from ClusterShell.Worker.Exec import ExecWorker
 
 from openssi.cluster import remote_commands
 from openssi.cluster.remote_commands import NodeResult
 from openssi.core import run
+
+if TYPE_CHECKING:
+    from ClusterShell.Worker.Exec import ExecWorker
 
 FAN_OUT = 64
 _KILL_S = 5  # after the time limit, for an onnode that does not end by itself
@@ -55,6 +56,11 @@ def run_on_nodes(
     ordered = sorted(set(numbers))
     if not ordered:
         return []
+    # Imported here: they bring ssl, http, email and xml along, which daemons and most commands would load for nothing.
+    from ClusterShell.NodeSet import NodeSet
+    from ClusterShell.Task import task_self
+    from ClusterShell.Worker.Exec import ExecWorker
+
     collector = _Collector(hear)
     task = task_self()
     task.set_info("fanout", FAN_OUT)

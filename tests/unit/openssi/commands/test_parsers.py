@@ -119,6 +119,14 @@ def test_a_quick_command_does_not_load_what_starts_programs(command: str) -> Non
     assert result.stdout == "[]\n"
 
 
+def test_no_command_loads_the_network_libraries_before_it_needs_them() -> None:
+    imports = "; ".join(f"import openssi.commands.{path.stem}" for path in ROOT.glob("src/openssi/commands/[a-z]*.py"))
+    script = f"import sys; {imports}; print(sorted({{'email', 'http', 'ssl'}} & set(sys.modules)))"
+    argv = [sys.executable, "-c", script]
+    result = subprocess.run(argv, env={"PYTHONPATH": str(ROOT / "src")}, capture_output=True, text=True, check=True)
+    assert result.stdout == "[]\n"
+
+
 @pytest.mark.parametrize(("value", "loaded"), [("1", "True"), ("0", "False"), ("", "False")])
 def test_a_variable_that_switches_the_log_off_loads_nothing(value: str, loaded: str) -> None:
     script = "import sys; from openssi.commands import call_main; call_main(lambda _: 0, 'x'); print('logging' in sys.modules)"
