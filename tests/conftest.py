@@ -20,12 +20,12 @@ hypothesis.settings.load_profile("openssi")
 # It takes as long as all others together: a worker of its own has it from the start, and builds the packages that others need, too.
 _WALK = "boot/test_install_guide.py"
 # The files that take minutes, longest first, so that at the end no worker waits for another: see --durations of `inv test`.
-# The first two need no packages.
+# The first three need no packages, and the machines of the first are off before the walk starts its second one.
 _LONGEST = (
-    "boot/test_netboot_failures.py",
-    "boot/test_netboot_uefi.py",
-    "integration/test_newcomer.py",
     "boot/test_failover.py",
+    "boot/test_netboot_uefi.py",
+    "boot/test_netboot_failures.py",
+    "integration/test_newcomer.py",
     "boot/test_cvip.py",
     "integration/test_ci.py",
     "boot/test_initrd.py",
@@ -33,8 +33,11 @@ _LONGEST = (
     "boot/test_local_boot.py",
     "boot/test_netboot_pxe.py",
     "integration/test_repository_clients.py",
-    "integration/test_apt_rules.py",
     "integration/test_publish.py",
+    "integration/test_install.py",
+    "integration/test_initrd_kernels.py",
+    "integration/test_cluster_killed.py",
+    "integration/test_apt_rules.py",
     "integration/test_publish_beside_others.py",
     "integration/test_repository_writers.py",
     "boot/test_lab.py",

@@ -27,7 +27,7 @@ def test_another_node_takes_the_root_over_and_nothing_that_was_written_is_lost(
     # pacemaker kills its own daemons when they do not answer for seconds, over and over on a machine that does much else.
     with chroot.Chroot(package_chroot.machine_base(root, cache)) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
         further = tmp_path / "further.img"
-        disk = small_members.make_root(project, session.path, tmp_path, further=further)
+        disk = small_members.make_root(project, session.path, tmp_path, further=further, pause_s=3)
         members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
         _, written = lost_server.lose_the_server(replace(members, further=further))
     lost_server.check_root(disk, set())

@@ -24,6 +24,9 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
 
+# For the kernel of a test's machine. tcg translates a program again wherever it is loaded, and each branch that a mitigation hides:
+# without both, a program starts in half the time.
+TCG_ARGUMENTS = "norandmaps mitigations=off"
 _PROBE_S = 10.0
 _PROBE_CPU_S = 2.0  # ten times what the firmware takes, on a busy machine too: it is processor time
 _START_S = 120.0  # for qemu to open its sockets, on a loaded machine too
@@ -175,11 +178,6 @@ class Machine:
                 theirs.close()
         (console, _), (self._monitor, _) = pairs
         self._read_console(console)
-
-    def set_share(self, nice: int) -> None:
-        """Set the nice value, -20 to 19, of this machine against all other sessions (sched(7), autogroup); without root it stays."""
-        with contextlib.suppress(OSError):
-            Path(f"/proc/{self.pid}/autogroup").write_text(f"{nice}")
 
     def _read_console(self, console: socket.socket) -> None:
         self._console = console

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import TCG_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import codecs, cpio
 from openssi.kernel.modules import find_kernel_modules
 from openssi_build.boot.qualified_kernels import QualifiedKernel
@@ -52,7 +52,8 @@ def run_debian_machine(
     image.write_bytes(_pack_image(kernel, session))
     argv = [
         *qemu_command("machine", memory_mib=memory_mib),
-        "-kernel", str(kernel.vmlinuz), "-initrd", str(image), "-append", f"console={host_architecture().console} quiet",
+        "-kernel", str(kernel.vmlinuz), "-initrd", str(image),
+        "-append", f"console={host_architecture().console} quiet {TCG_ARGUMENTS}",
         "-virtfs", f"local,path={session.path},mount_tag=root,security_model=none,readonly=on",
         *extra,
     ]  # fmt: skip

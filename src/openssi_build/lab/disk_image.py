@@ -16,6 +16,7 @@ from openssi.core import run
 from openssi.core.boot_record import LINUX, pack_boot_record
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture
+from openssi.core.qemu import TCG_ARGUMENTS
 from openssi_build.cache import make_once
 from openssi_build.project import Project
 from openssi_build.upstream.chroot_base import bootstrap_sources
@@ -44,9 +45,6 @@ _OFFERED = "/var/lib/lab"
 
 # GRUB's own modules in the core image: enough to read its configuration from the partition.
 _GRUB_MODULES = ("biosdisk", "part_msdos", "ext2", "normal", "search", "configfile", "linux", "serial", "terminal")
-
-# tcg translates a program again wherever it is loaded, and each branch that a mitigation hides: without both a boot takes four fifths.
-_ARGUMENTS = "norandmaps mitigations=off"
 
 
 @dataclass(frozen=True)
@@ -93,14 +91,14 @@ def guest_files(console: str) -> dict[str, str]:
         ),
         "/etc/default/grub": (
             "GRUB_DEFAULT=0\nGRUB_TIMEOUT=0\nGRUB_DISTRIBUTOR=Debian\nGRUB_DISABLE_OS_PROBER=true\n"
-            'GRUB_CMDLINE_LINUX_DEFAULT=""\nGRUB_CMDLINE_LINUX="console=' + console + ",115200 " + _ARGUMENTS + '"\n'
+            'GRUB_CMDLINE_LINUX_DEFAULT=""\nGRUB_CMDLINE_LINUX="console=' + console + ",115200 " + TCG_ARGUMENTS + '"\n'
             'GRUB_TERMINAL=serial\nGRUB_SERIAL_COMMAND="serial --speed=115200"\n'
         ),
         # The disk is virtual, so the first image of an installation is small: it boots in half the time.
         "/etc/initramfs-tools/conf.d/lab": "MODULES=list\nCOMPRESS=zstd\nCOMPRESSLEVEL=3\n",
         "/etc/initramfs-tools/modules": "virtio_pci\nvirtio_blk\nvirtio_net\next4\n",
-        # for the nodes that share this root: see _ARGUMENTS
-        "/etc/sysctl.d/lab.conf": "kernel.randomize_va_space = 0\n",
+        # norandmaps for the nodes that share this root; sysctl.d would come after a third of their boot
+        "/etc/mkinitrd/hooks/before-root/lab": "echo 0 >/proc/sys/kernel/randomize_va_space\n",
         # nothing is installed at an hour of Debian's own choice
         "/etc/apt/apt.conf.d/99lab": 'APT::Periodic::Enable "0";\n',
         # A busy host makes a machine slow, and a device that comes late is not a fault: without it there is no prompt.
@@ -207,7 +205,7 @@ def _customize(machine: DiskDescription) -> str:
             f'mkdir -p "$1/boot/grub/{grub}" "$1/lab"',
             f'cp "$1"/usr/lib/grub/{grub}/*.mod "$1"/usr/lib/grub/{grub}/*.lst "$1/boot/grub/{grub}/"',
             'v=$(basename "$1"/boot/vmlinuz-*); v=${v#vmlinuz-}',
-            f'printf "set root=(hd0,msdos1)\\nlinux /boot/vmlinuz-%s root=LABEL=root ro console={machine.platform.console},115200 {_ARGUMENTS}\\n'
+            f'printf "set root=(hd0,msdos1)\\nlinux /boot/vmlinuz-%s root=LABEL=root ro console={machine.platform.console},115200 {TCG_ARGUMENTS}\\n'
             'initrd /boot/initrd.img-%s\\nboot\\n" "$v" "$v" >"$1/boot/grub/grub.cfg"',
             'rm -f "$1"/etc/ssh/ssh_host_* "$1/etc/machine-id" "$1"/var/cache/apt/*.bin',
             # as on a machine that has booted since it was installed: systemd does not set up everything once more

@@ -111,7 +111,7 @@ class Lab:
     repo: Path
     lasting: bool = False
     platform: Architecture | None = None  # of the machines; by default this machine's
-    nice: int = 0  # of the machines: see Machine.set_share()
+    nice: int = 0  # of the machines and their switch: see processes.set_share()
     machines: dict[int, Machine] = field(default_factory=dict)
     _commands: dict[int, list[str]] = field(default_factory=dict)
     _server: run.Process | None = None
@@ -213,7 +213,9 @@ class Lab:
 
     def _switch_on(self, machine: Machine) -> Machine:
         machine.start()
-        machine.set_share(self.nice)
+        # Each call of NFS waits for the switch twice.
+        for pid in (machine.pid, *self._switch_pids()):
+            processes.set_share(pid, self.nice)
         self._remember()
         return machine
 

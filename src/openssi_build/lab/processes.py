@@ -66,6 +66,12 @@ def list_running_machines(directory: Path) -> list[int]:
     return sorted(n for n, machine in read_state(directory).machines.items() if is_lab_process(machine.pid, directory))
 
 
+def set_share(pid: int, nice: int) -> None:
+    """Set the nice value, -20 to 19, of the session of ``pid`` against all others (sched(7), autogroup); without root it stays."""
+    with suppress(OSError):
+        Path(f"/proc/{pid}/autogroup").write_text(f"{nice}")
+
+
 def kill_processes(pids: Sequence[int], directory: Path) -> None:
     """End those of the processes that belong to the lab in ``directory``: SIGTERM, then SIGKILL after five seconds."""
     for number in (signal.SIGTERM, signal.SIGKILL):

@@ -19,7 +19,7 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import files, run
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import TCG_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import assembly, failover_layer
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.lab.machines import Lab, machine_mac
@@ -145,7 +145,7 @@ class SmallMembers:
             *qemu_command(f"node{number}", memory_mib=640),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
-            "-append", f"console=ttyS0 quiet loglevel=6 panic=5 rootfstype=ramfs {entry}",
+            "-append", f"console=ttyS0 quiet loglevel=6 panic=5 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
             "-netdev", f"vde,id=inside,sock={self.lab.switch}",
             "-device", f"virtio-net-pci,netdev=inside,mac={node.mac},romfile=",
         ]  # fmt: skip
