@@ -58,7 +58,7 @@ test:
   image: $IMAGE
   script:
     - ./inv doctor
-    - .ci/run
+    - .ci/run --exhaustive
 
 trial:
   stage: test

@@ -60,7 +60,7 @@ jobs:
       - name: Check the machine
         run: ./inv doctor
       - name: Lint and all tests
-        run: .ci/run
+        run: .ci/run --exhaustive
 
   trial:
     name: trial

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from support import made_up_card, nfs_server
 from support.nfs_server import TIMEOUT
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi.core import run
 from openssi.core.qemu import Machine, qemu_command
@@ -32,19 +32,19 @@ MAC = "52:54:00:00:00:01"
 FAILS = "error: (?!no answer to DHCP)|panic"
 BOOTIF = "BOOTIF=01-52-54-00-00-00-01"
 # Card of qemu, its driver, how the image is compressed, what the boot entry says of the node, Debian's package of the kernel.
-CARDS = (
-    ("e1000", "e1000", "zstd", f"ssi.node=1 {BOOTIF}", "linux-image-amd64"),
-    ("e1000e", "8086:10d3", "gzip", f"ssi.node=2 {BOOTIF}", "linux-image-rt-amd64"),
-    ("rtl8139", "8139cp", "xz", "ssi.node=1", "linux-image-amd64"),
-    (
-        "virtio-net-pci", "virtio_net", "lz4", f"ssi.node=2 ssi.ip=10.10.0.2/24 ssi.server=10.10.0.1 ssi.mac={MAC}",
+CARDS = {
+    "e1000": ("e1000", "zstd", f"ssi.node=1 {BOOTIF}", "linux-image-amd64"),
+    "e1000e": ("8086:10d3", "gzip", f"ssi.node=2 {BOOTIF}", "linux-image-rt-amd64"),
+    "rtl8139": ("8139cp", "xz", "ssi.node=1", "linux-image-amd64"),
+    "virtio-net-pci": (
+        "virtio_net", "lz4", f"ssi.node=2 ssi.ip=10.10.0.2/24 ssi.server=10.10.0.1 ssi.mac={MAC}",
         "linux-image-cloud-amd64",
     ),
-    ("pcnet", "pcnet32", "none", "ssi.node=1", "linux-image-amd64"),
-    ("vmxnet3", "vmxnet3", "zstd", f"ssi.node=1 {BOOTIF} ssi.opts=rsize=32768", "linux-image-amd64"),
-    ("i82559er", "eepro100", "zstd", f"ssi.node=1 {BOOTIF}", "linux-image-amd64"),
-    ("usb-net", "cdc_ether", "zstd", "ssi.node=1", "linux-image-amd64"),
-)  # fmt: skip
+    "pcnet": ("pcnet32", "none", "ssi.node=1", "linux-image-amd64"),
+    "vmxnet3": ("vmxnet3", "zstd", f"ssi.node=1 {BOOTIF} ssi.opts=rsize=32768", "linux-image-amd64"),
+    "i82559er": ("eepro100", "zstd", f"ssi.node=1 {BOOTIF}", "linux-image-amd64"),
+    "usb-net": ("cdc_ether", "xz", "ssi.node=1 ssi.opts=rsize=32768", "linux-image-amd64"),
+}  # fmt: skip
 
 # Read by printf.
 _UDHCPD_VLAN = (
@@ -128,9 +128,10 @@ def _card(server: nfs_server.Server, card: str) -> list[str]:
 
 @pytest.fixture
 def kernel_of(
-    package: str, kernel: qualified_kernels.QualifiedKernel, project: Project, tmp_path: Path
+    card: str, kernel: qualified_kernels.QualifiedKernel, project: Project, tmp_path: Path
 ) -> qualified_kernels.QualifiedKernel:
-    """The kernel that the metapackage ``package`` of Debian names."""
+    """The kernel of the metapackage that CARDS has for ``card``."""
+    package = CARDS[card][-1]
     if package == "linux-image-amd64":
         return kernel
     (tmp_path / "tree/kernels").mkdir(parents=True)
@@ -140,11 +141,11 @@ def kernel_of(
     return replace(other, name=kernel.name)  # by which the checkout knows the release that busybox comes from
 
 
-@pytest.mark.parametrize(("card", "driver", "codec", "entry", "package"), CARDS, ids=[card[0] for card in CARDS])
+@pytest.mark.parametrize("card", exhaustive_except(CARDS, "e1000e", "virtio-net-pci", "usb-net"))
 def test_a_card_with_its_driver_alone_comes_to_its_root_over_nfs(
-    card: str, driver: str, codec: str, entry: str, kernel_of: qualified_kernels.QualifiedKernel,
-    server: nfs_server.Server, make: Make, boot: Boot,
-) -> None:  # fmt: skip
+    card: str, kernel_of: qualified_kernels.QualifiedKernel, server: nfs_server.Server, make: Make, boot: Boot
+) -> None:
+    driver, codec, entry, _ = CARDS[card]
     hooks = {"before-network": "say HOOK ONE; exit 0", "before-root": 'say "HOOK TWO on $interface"'}
     image = make(driver, compress=codec, hooks=hooks, kernel=kernel_of)
     node = boot(image, entry, *_card(server, card), kernel=kernel_of)

@@ -413,9 +413,7 @@ def test_a_network_cut_of_a_minute_is_noticed_and_what_was_written_is_there(walk
     walk.reached.add("cut")
 
 
-def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added_and_removed(
-    walk: Tour, project: Project, tmp_path: Path
-) -> None:
+def test_an_upgrade_replaces_what_the_daemons_of_node_2_use(walk: Tour, project: Project, tmp_path: Path) -> None:
     walk.needs("cut")
     running = _daemons_of_node_2(walk)
     # The same versions once more: every file is replaced, as by an upgrade.
@@ -426,6 +424,14 @@ def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added
         fetch = f"/usr/lib/apt/apt-helper download-file {url}/$name.deb /root/$name.deb"
         walk.ok(f"for name in {' '.join(_UPGRADED)}; do {fetch} || break; done >/dev/null 2>&1; ls /root/*.deb")
     walk.ok("dpkg --install /root/*.deb 2>&1 | tail -n 3; rm /root/*.deb; cd /")
+    assert _daemons_of_node_2(walk) == running
+    walk.reached.add("upgrade")
+
+
+@pytest.mark.exhaustive
+def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added_and_removed(walk: Tour) -> None:
+    walk.needs("upgrade")
+    running = _daemons_of_node_2(walk)
     add = f"ssi-addnode --yes --node-number 9 --mac {machines.machine_mac(9)} --boot-protocol P"
     walk.one.send(f"while {add} && ssi-rmnode --yes 9; do echo round $((n+=1)); done\n")
     walk.one.wait(r"^round 2", BOOT_S)  # the third round is under way; the rest holds wherever in it the power fails
@@ -442,11 +448,10 @@ def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added
     assert not re.search(
         r"node9|\.(new|old)-", walk.ok("cat /etc/hosts /etc/clustertab /etc/fstab; ls -A /cluster /tftpboot/ssi")
     )
-    walk.reached.add("power")
 
 
 def test_4_4_a_node_waits_for_the_init_node_that_reboots_and_loses_nothing(walk: Tour) -> None:
-    walk.needs("power")
+    walk.needs("upgrade")
     running = _daemons_of_node_2(walk)  # they still use the files from before the upgrade
     written = walk.numbers()
     heard = len(walk.lab.machines[2].text)

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import NODES, TIMEOUT, Made, card, machine, uefi, up
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi.cluster import localboot
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.core import run
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import Machine
+from openssi.core.qemu import TCG_ARGUMENTS, Machine
 from openssi.netboot import kernel_images
 from openssi_build.lab import disk_image
 from openssi_build.lab.isolated_server import BootServer, netdev_words
@@ -82,7 +82,8 @@ class Maker:
         words = [word for path, how in drives for word in ("-drive", f"if=virtio,format=raw,file={path},{how}")]
         argv = machine(
             "debian", *firmware, *words, "-kernel", kernel, "-initrd", initrd,
-            "-append", "root=LABEL=root rw console=ttyS0 quiet init=/bin/sh", memory_mib=1024, kind="q35",
+            "-append", f"root=LABEL=root rw console=ttyS0 quiet {TCG_ARGUMENTS} init=/bin/sh",
+            memory_mib=1024, kind="q35",
         )  # fmt: skip
         with Machine("debian", argv, disk.parent) as debian:
             debian.wait("# ", TIMEOUT, fail="Kernel panic")
@@ -165,10 +166,11 @@ def starts(server: BootServer, disk: Path, firmware: Sequence[str], version: str
         return node.text
 
 
-@pytest.mark.parametrize("secure", [False, True], ids=["plain", "secure-boot"])
+@pytest.mark.parametrize("kind", exhaustive_except(["plain", "secure-boot"], "secure-boot"))
 def test_a_uefi_machine_starts_from_its_own_disk_also_after_a_power_cut(
-    secure: bool, maker: Maker, cut: Path, server: BootServer
+    kind: str, maker: Maker, cut: Path, server: BootServer
 ) -> None:
+    secure = kind == "secure-boot"
     firmware = uefi(server.directory, secure=secure)
     text = starts(server, cut, firmware, maker.kernels.version, kind="q35,smm=on" if secure else "q35")
     assert ("Kernel is locked down" in text) == secure

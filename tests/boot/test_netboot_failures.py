@@ -14,11 +14,13 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import NO_IPV6, NODES, TIMEOUT, Made, card, machine, uefi, up
+from support.tools import exhaustive_except
 from support.waiting import eventually
 
 from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab.isolated_server import TAP, BootServer, netdev_words
+from openssi_build.lab.processes import set_share
 
 pytestmark = pytest.mark.boot
 DYING = Path(__file__).parent.parent / "support/programs/dying_httpd.py"
@@ -95,7 +97,7 @@ def too_long_to_arrive(path: Path) -> Iterator[None]:
         os.truncate(path, size)
 
 
-@pytest.mark.parametrize("name", WAYS)
+@pytest.mark.parametrize("name", exhaustive_except(WAYS, "ipxe"))
 def test_a_missing_kernel_is_reported_and_requested_again(name: str, served: Made, server: BootServer) -> None:
     way = WAYS[name]
     server.prepare(list(NODES.values()), ipxe=way.ipxe)
@@ -110,12 +112,14 @@ def test_a_missing_kernel_is_reported_and_requested_again(name: str, served: Mad
         node.wait(up(NODES[way.card]), TIMEOUT)
 
 
-def test_a_server_that_dies_half_way_is_reported_and_tried_again(served: Made, tmp_path: Path) -> None:
+@pytest.mark.parametrize("loaders", exhaustive_except(["pxelinux", "grub ipxe"], "pxelinux"))  # they wait side by side
+def test_a_server_that_dies_half_way_is_reported_and_tried_again(loaders: str, served: Made, tmp_path: Path) -> None:
     initrd = served.find_image("initrd")
     with ExitStack() as stack:
         waiting = {}
         with too_long_to_arrive(initrd):
-            for name, way in WAYS.items():
+            for name in loaders.split():
+                way = WAYS[name]
                 server = BootServer(replace(served.on, http=False), served.tree, tmp_path / name)
                 server.prepare(list(NODES.values()), ipxe=way.ipxe)
                 node = stack.enter_context(server.machine(name, booted(way, server)))
@@ -124,11 +128,11 @@ def test_a_server_that_dies_half_way_is_reported_and_tried_again(served: Made, t
                 eventually(partial(has_sent, node, half_way), "the server's next megabyte", log=node.log)
                 os.kill(children(node.pid)["dnsmasq"], signal.SIGKILL)
                 assert f"sent {initrd}" not in server.log.read_text()
-                node.set_share(10)  # its firmware polls while it waits
+                set_share(node.pid, 10)  # its firmware polls while it waits
                 waiting[name] = server, node
         for name, (server, node) in waiting.items():
             node.wait(WAYS[name].dead, TIMEOUT)
-            node.set_share(0)
+            set_share(node.pid, 0)
             stack.enter_context(dnsmasq_again(server, node))
             if name == "pxelinux":  # by itself it starts again after five minutes
                 node.send("\n")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import CARDS, NODES, TIMEOUT, Made, card, machine, up, without_dhcp
+from support.tools import exhaustive_except
 
 from openssi.core.qemu import Machine
 from openssi.netboot import media
@@ -28,7 +29,7 @@ def iso(image: Path) -> list[str]:
     return ["-boot", "d", "-cdrom", str(image)]
 
 
-@pytest.mark.parametrize("name", CARDS)
+@pytest.mark.parametrize("name", exhaustive_except(CARDS, "ne2k_pci"))
 def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: Made, tmp_path: Path) -> None:
     row = NODES[name]
     net = ["-netdev", f"user,id=net,restrict=on,tftp={slirp.tree},bootfile=pxelinux.0"]

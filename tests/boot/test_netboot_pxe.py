@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import CARDS, NODES, TIMEOUT, Made, card, machine, up
+from support.tools import exhaustive_except
 
 from openssi_build.lab.isolated_server import BootServer, netdev_words
 
@@ -13,7 +14,9 @@ pytestmark = pytest.mark.boot
 ROMS = [name for name in CARDS if name != "tulip"]
 
 
-@pytest.mark.parametrize("name", ROMS)
+@pytest.mark.parametrize(
+    "name", exhaustive_except(ROMS, "e1000e", "vmxnet3")
+)  # these boot the other flavours of the kernel
 def test_a_node_boots_by_pxe(name: str, server: BootServer) -> None:
     # These ROMs are iPXE's. Here they are taken for any maker's, so that pxelinux uses the card through them; with iPXE's
     # own drivers each card boots from the floppy.

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import NO_IPV6, NODES, TIMEOUT, Made, card, machine, uefi, up, without_dhcp
+from support.tools import exhaustive_except
 
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
@@ -45,8 +46,9 @@ def reaching(server: BootServer, argv: Sequence[str | Path], pattern: str) -> It
             return
 
 
-@pytest.mark.parametrize("secure", [False, True], ids=["plain", "secure-boot"])
-def test_shim_and_grub_boot_a_node_by_tftp(secure: bool, server: BootServer) -> None:
+@pytest.mark.parametrize("firmware", exhaustive_except(["plain", "secure-boot"], "secure-boot"))
+def test_shim_and_grub_boot_a_node_by_tftp(firmware: str, server: BootServer) -> None:
+    secure = firmware == "secure-boot"
     with reaching(server, booted(server, *NO_IPV6, secure=secure), up(NODES["virtio-net-pci"])) as node:
         assert ("Kernel is locked down" in node.text) == secure
 
@@ -109,7 +111,7 @@ def disc(image: Path) -> list[str]:
 
 
 # The ISO is written to a stick here; as a CD it boots below.
-MEDIA = pytest.mark.parametrize("kind", [media.USB, media.ISO])
+MEDIA = pytest.mark.parametrize("kind", exhaustive_except([media.USB, media.ISO], media.USB))
 
 
 @MEDIA

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT, needs
+from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
 from openssi.initrd import assembly, codecs, drivers, selection
@@ -24,6 +24,7 @@ from openssi_build.upstream.mirror import find_host_mirror
 
 pytestmark = pytest.mark.integration
 
+KERNELS = exhaustive_except(["trixie-amd64", "bookworm-amd64"], "trixie-amd64")
 # Their softdeps name ciphers; modprobe passes over some that have several implementations, we take all of them.
 WIDER = {"bcachefs", "btrfs", "cifs", "f2fs", "ksmbd"}
 
@@ -45,7 +46,7 @@ vmbus:635161f83edfc546913ff2d2f965ed0e    # Hyper-V
 """
 
 
-@pytest.fixture(scope="module", params=["trixie-amd64", "bookworm-amd64"])
+@pytest.fixture(scope="module", params=KERNELS)
 def kernel(
     request: pytest.FixtureRequest, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Modules:
@@ -156,7 +157,7 @@ def test_modules_without_a_device_request_no_firmware_and_have_the_aliases_of_th
         assert sorted(kernel.requests(name)["alias"]) == sorted(set(fields.get("alias", []))), name
 
 
-@pytest.fixture(scope="module", params=["trixie-amd64", "bookworm-amd64"])
+@pytest.fixture(scope="module", params=KERNELS)
 def peer(
     project: Project, request: pytest.FixtureRequest, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[chroot.Chroot, Modules, list[Path]]]:

@@ -21,7 +21,7 @@ from openssi_build.upstream import chroot
 from openssi_build.upstream.chroot_base import make_chroot_base
 from openssi_build.verify import published_tree, verifier
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.exhaustive]
 _TIMEOUT_S = 1800
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 

@@ -140,7 +140,7 @@ def package(directory: Path, name: str, version: str, architecture: str = "amd64
         f"Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: A <a@example.org>\n"
         f"Description: {name}\n of which much\n can be said\n"
     )
-    path.write_bytes(package_pool.make_deb(control, {f"usr/share/{name}/data": version.encode()}))
+    path.write_bytes(package_pool.make_deb(control, {f"usr/share/{name}/data": version.encode()}, ".gz"))
     return path
 
 

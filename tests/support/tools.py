@@ -1,8 +1,9 @@
-"""The path of the checkout, and the programs that a test needs."""
+"""The path of the checkout, the programs that a test needs, and the rows of a table that every run tests."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,12 @@ def needs(*programs: str) -> None:
     if os.environ.get("CI"):
         pytest.fail(f"CI lacks {', '.join(lacking)}: add the package to packaging/build-deps")
     pytest.skip(f"needs {', '.join(lacking)}")
+
+
+def exhaustive_except(rows: Collection[str], *kept: str) -> list[object]:
+    """Return ``rows`` as parameters of a test; all but the ``kept`` ones are marked as exhaustive."""
+    assert set(kept) <= set(rows)
+    return [row if row in kept else pytest.param(row, marks=pytest.mark.exhaustive) for row in rows]
 
 
 def unshare(*namespaces: str) -> list[str]:

@@ -97,14 +97,19 @@ _EXTRA = "failover"  # a dozen boots of Debian: only when it is named
 _SUITES = ("unit", "integration", "boot", _EXTRA)  # the directories of tests
 
 
-def run_tests(project: Project, *, only: str = "", match: str = "") -> None:
-    """Run the tests whose names match ``match``: those of ``only`` (a directory of tests), or the linters and all but failover."""
+def run_tests(project: Project, *, only: str = "", match: str = "", exhaustive: bool = False) -> None:
+    """Run the tests whose names match ``match``: those of ``only`` (a directory of tests), or the linters and all but failover.
+
+    Tests with the marker of that name run with ``exhaustive`` alone.
+    """
     if only and only not in _SUITES:
         raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}")
     if not only:
         run_linters(project)
-    if run_interactive(pytest_command(only, match), cwd=project.root) != 0:
+    if run_interactive(pytest_command(only, match, exhaustive=exhaustive), cwd=project.root) != 0:
         raise Error("tests failed")
+    if not exhaustive and only not in ("unit", _EXTRA):
+        project.say("left out: the tests that are marked as exhaustive; --exhaustive adds them")
 
 
 def run_random_tests(project: Project, part: str, times: int, seed: int) -> None:
@@ -125,9 +130,10 @@ def run_random_tests(project: Project, part: str, times: int, seed: int) -> None
         )
 
 
-def pytest_command(only: str, match: str) -> list[str]:
+def pytest_command(only: str, match: str, *, exhaustive: bool) -> list[str]:
     """Return the command that runs the tests of ``only`` whose names match ``match``, and prints the slowest at the end."""
     # Whole files in the order of tests/conftest.py, one more at a time than there are processors: many tests wait for a guest.
     parallel = ["-n", str((os.cpu_count() or 1) + 1), "--dist", "loadfile", "--no-loadscope-reorder"]
     chosen = [f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}", *(["-k", match] if match else [])]
+    chosen += [] if exhaustive else ["-m", "not exhaustive"]
     return ["python", "-m", "pytest", *parallel, "--durations=25", "--durations-min=0.5", *chosen]

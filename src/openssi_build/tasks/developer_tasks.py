@@ -18,13 +18,14 @@ def lint(project: Project) -> None:
     help={
         "only": "unit, integration, boot, or failover, which no other call runs",
         "match": "only tests whose name matches (pytest -k)",
+        "exhaustive": "also the long tests that repeat another one with each further card, loader or Debian",
     }
 )
-def test(project: Project, only: str = "", match: str = "") -> None:
-    """Run lint and all tests (45 minutes on 2 cores)."""
+def test(project: Project, only: str = "", match: str = "", exhaustive: bool = False) -> None:
+    """Run lint and the tests (35 minutes on 2 cores)."""
     from openssi_build.dev import checks
 
-    checks.run_tests(project, only=only, match=match)
+    checks.run_tests(project, only=only, match=match, exhaustive=exhaustive)
 
 
 @task(

@@ -48,8 +48,9 @@ def test_whole_files_are_tested_in_our_order_and_the_slowest_tests_are_printed(m
     monkeypatch.setattr("os.cpu_count", lambda: 2)
     command = ["python", "-m", "pytest", "-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"]
     command += ["--durations=25", "--durations-min=0.5"]
-    assert checks.pytest_command("", "") == [*command, "--ignore=tests/failover"]
-    assert checks.pytest_command("boot", "a and b") == [*command, "tests/boot", "-k", "a and b"]
+    assert checks.pytest_command("", "", exhaustive=True) == [*command, "--ignore=tests/failover"]
+    chosen = ["tests/boot", "-k", "a and b", "-m", "not exhaustive"]
+    assert checks.pytest_command("boot", "a and b", exhaustive=False) == [*command, *chosen]
 
 
 def test_a_workflow_that_cannot_be_checked_is_named_with_the_reason(
