@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 
 import pytest
@@ -82,3 +83,17 @@ def test_a_record_that_fails_does_not_keep_the_next_one_from_starting(place: Pat
     (place / "bin" / program).write_text("#!/bin/sh\nexit 1\n")
     report(place, "member-update")
     eventually(lambda: not (place / "run/ssi/record-due").exists(), "the end of the record")
+
+
+def test_a_record_that_was_stopped_before_it_began_holds_others_up_for_two_minutes(place: Path) -> None:
+    (place / "bin/systemd-run").write_text(f"#!/bin/sh\necho started >>{place}/records\n")
+    report(place, "member-update")
+    os.utime(place / "run/ssi/record-due", (time.time() - 200,) * 2)
+    report(place, "member-failed")
+    assert (place / "records").read_text() == "started\n" * 2
+
+
+def test_a_record_that_is_killed_is_made_again_for_the_changes_that_relied_on_it(place: Path) -> None:
+    (place / "bin/record").write_text(f"#!/bin/sh\nmkdir {place}/first && kill -KILL $$\n: >{place}/again\n")
+    report(place, "member-failed")
+    eventually((place / "again").exists, "the second record")
