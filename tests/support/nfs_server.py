@@ -86,9 +86,7 @@ class Server:
 
     def do(self, line: str) -> str:
         """Run ``line`` in the server's shell; return its output; fail unless it exits 0."""
-        status, output = self.machine.command(line)
-        assert status == 0, output
-        return output
+        return self.machine.output(line)
 
     def dhcp(self, *, on: bool) -> None:
         """Start or stop the DHCP server."""

@@ -31,9 +31,7 @@ class OutsideClient:
 
     def ok(self, line: str) -> str:
         """Run ``line`` and return its output; fail unless it exits 0."""
-        status, output = self.machine.command(line, BOOT_S)
-        assert status == 0, output
-        return output.strip()
+        return self.machine.output(line, BOOT_S).strip()
 
     def wait_for_answers(self, line: str, nodes: str) -> None:
         """Repeat ``line``, which prints the nodes that answer, until these are ``nodes``."""

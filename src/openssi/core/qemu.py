@@ -300,6 +300,13 @@ class Machine:
         body = re.sub(_KERNEL, "", output).split(mark)[1]
         return int(match[1]), _COLOUR.sub("", body).removeprefix("\n")
 
+    def output(self, line: str, timeout: float = 600) -> str:
+        """Return the output of ``line`` as command() does; raises Error with its end unless the exit status is 0."""
+        status, output = self.command(line, timeout)
+        if status != 0:
+            raise Error(f"{self.name}: {line}: exit status {status}: {output.strip()[-500:]}", hint=f"see {self.log}")
+        return output
+
     @property
     def running(self) -> bool:
         """True while qemu runs; for a machine that was attached to, while its console is connected."""

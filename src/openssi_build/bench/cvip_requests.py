@@ -7,8 +7,7 @@ import statistics
 import tempfile
 from pathlib import Path
 
-from openssi.core.errors import Error
-from openssi.core.qemu import Machine, find_accelerator
+from openssi.core.qemu import find_accelerator
 from openssi_build.bench.measure import BenchRow
 from openssi_build.boot import qualified_kernels
 from openssi_build.lab import debian_machine, disk_image
@@ -49,16 +48,9 @@ def measure_requests(project: Project, *, times: int = 3) -> BenchRow:
         session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
         with debian_machine.run_debian_machine(kernel, session, Path(name), _MODULES, extra=clock) as machine:
             for line in _SETUP:
-                _type_line(machine, line)
+                machine.output(line)
             for way in [*_WAYS] * times:
-                report = _type_line(machine, f"{_WAYS[way]}; on 9 ab -q -n {_REQUESTS} http://10.0.0.100/number")
+                report = machine.output(f"{_WAYS[way]}; on 9 ab -q -n {_REQUESTS} http://10.0.0.100/number")
                 spent[way].append(1000 / float(re.findall(r"Requests per second: +([\d.]+)", report)[0]))
     ours, theirs = map(statistics.median, spent.values())
     return BenchRow("an http request", ours, "the same table by hand", theirs, "ms", 1 / 0.98)
-
-
-def _type_line(machine: Machine, line: str) -> str:
-    status, output = machine.command(line)
-    if status != 0:
-        raise Error(f"{line}: exit status {status}: {output.strip()[-500:]}")
-    return output

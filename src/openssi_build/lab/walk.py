@@ -49,12 +49,8 @@ class Walk:
         """Type ``line`` on a node's console and return its output; raises Error unless it exits 0."""
         machine = self.lab.machines[on]
         before = _ready(machine)
-        status, output = machine.command(line, timeout)
+        output = machine.output(line, timeout)
         self.transcript.add(machine.name, f"# {machine.text[before:]}")
-        if status != 0:
-            raise Error(
-                f"{machine.name}: {line}: exit status {status}: {output.strip()[-500:]}", hint=f"see {machine.log}"
-            )
         return output
 
     def follow(self, step: str, timeout: float = BOOT_S) -> str:
