@@ -431,6 +431,7 @@ def test_an_upgrade_replaces_what_the_daemons_of_node_2_use(walk: Tour, project:
 @pytest.mark.exhaustive
 def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added_and_removed(walk: Tour) -> None:
     walk.needs("upgrade")
+    walk.reached.remove("upgrade")  # until the init node is back
     running = _daemons_of_node_2(walk)
     add = f"ssi-addnode --yes --node-number 9 --mac {machines.machine_mac(9)} --boot-protocol P"
     walk.one.send(f"while {add} && ssi-rmnode --yes 9; do echo round $((n+=1)); done\n")
@@ -448,6 +449,7 @@ def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added
     assert not re.search(
         r"node9|\.(new|old)-", walk.ok("cat /etc/hosts /etc/clustertab /etc/fstab; ls -A /cluster /tftpboot/ssi")
     )
+    walk.reached.add("upgrade")
 
 
 def test_4_4_a_node_waits_for_the_init_node_that_reboots_and_loses_nothing(walk: Tour) -> None:

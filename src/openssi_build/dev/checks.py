@@ -100,8 +100,9 @@ _SUITES = ("unit", "integration", "boot", _EXTRA)  # the directories of tests
 def run_tests(project: Project, *, only: str = "", match: str = "", exhaustive: bool = False) -> None:
     """Run the tests whose names match ``match``: those of ``only`` (a directory of tests), or the linters and all but failover.
 
-    Tests with the marker of that name run with ``exhaustive`` alone.
+    Tests that are marked as exhaustive run with ``exhaustive``, or when they match.
     """
+    exhaustive = exhaustive or bool(match)
     if only and only not in _SUITES:
         raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}")
     if not only:
