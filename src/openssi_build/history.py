@@ -7,6 +7,7 @@ import json
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
@@ -126,10 +127,7 @@ def roll_back(
         _check_client_keys(
             repo, target, signer.fingerprints, keyrings.read_fingerprints(revoked, "revoked") if revoked else ()
         )
-        writer = RepositoryWriter(
-            repo, settings.repository, project.cache, signer, say=say, dry_run=dry_run, pages=True
-        )
-        snapshot = writer.republish(number, suite)
+        snapshot = _make_writer(project, signer, dry_run=dry_run).republish(number, suite)
     if snapshot.new:
         say(
             f"snapshot {snapshot.number} has the packages and boot images of {number}"
@@ -175,10 +173,7 @@ def add_packages(
                 same = f"{place.partition('/')[0]}/{theirs}"
                 chosen = same if same in settings.repository.places and not component else place
                 packages[chosen] = packages.get(chosen, []) + files
-        writer = RepositoryWriter(
-            repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run, pages=True
-        )
-        snapshot = writer.publish((), others=packages)
+        snapshot = _make_writer(project, signer, dry_run=dry_run).publish((), others=packages)
     if snapshot.new:
         project.say(
             f"snapshot {snapshot.number} has {_list_added(repo, snapshot)}; inv publish brings it to the target"
@@ -195,18 +190,14 @@ def promote_packages(
 
     With ``dry_run`` only the changes are printed. Raises Error, with nothing written, unless clients know a key that signs here.
     """
-    repo, settings = project.repo, project.settings
     if not names:
         raise Error("inv promote: expected names of packages", hint="inv promote '*' promotes all")
     with _open_known_signer(project, allowed=allowed) as signer:
-        writer = RepositoryWriter(
-            repo, settings.repository, project.cache, signer,
-            say=project.say, dry_run=dry_run, own_names=list_own_names(project.root), pages=True,
-        )  # fmt: skip
+        writer = replace(_make_writer(project, signer, dry_run=dry_run), own_names=list_own_names(project.root))
         snapshot = writer.promote(names, source, to)
     if snapshot.new:
         project.say(
-            f"snapshot {snapshot.number} has {_list_added(repo, snapshot)}; inv publish brings it to the target"
+            f"snapshot {snapshot.number} has {_list_added(project.repo, snapshot)}; inv publish brings it to the target"
         )
     elif not dry_run:
         project.say(f"{to} is unchanged; nothing was written")
@@ -221,15 +212,11 @@ def withdraw_from_repository(
     With ``dry_run`` the changes are only printed.
     Raises Error, with nothing written, unless clients know a key that signs here: perhaps CI alone has it.
     """
-    repo, settings = project.repo, project.settings
     if not why.strip() or not why.isprintable():
         raise Error(f"--why {why!r}: expected a reason in one line", hint="inv snapshots shows it")
     name, _, version = package.partition("=")
     with _open_known_signer(project, allowed=allowed) as signer:
-        writer = RepositoryWriter(
-            repo, settings.repository, project.cache, signer, say=project.say, dry_run=dry_run, pages=True
-        )
-        snapshot = writer.withdraw(name, version, why)
+        snapshot = _make_writer(project, signer, dry_run=dry_run).withdraw(name, version, why)
         if dry_run:
             return snapshot
     project.say(
@@ -309,3 +296,10 @@ def _read_client_keys(repo: Path, snapshot: Snapshot, prefix: str) -> set[str]:
 
 def _unpublished(repo: Path) -> Error:
     return Error(f"{repo}: nothing is published here", hint="inv build-repo")
+
+
+def _make_writer(project: Project, signer: signers.GpgSigner, *, dry_run: bool) -> RepositoryWriter:
+    """Return the writer of the project's repository and its web page."""
+    return RepositoryWriter(
+        project.repo, project.settings.repository, project.cache, signer, say=project.say, dry_run=dry_run, pages=True
+    )

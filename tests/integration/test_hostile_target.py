@@ -21,7 +21,6 @@ from support.tools import needs
 
 from openssi.core.errors import Error
 from openssi_build.project import Project
-from openssi_build.publish.places import EXTRAS
 from openssi_build.publish.publisher import OWN, STATE, PublishProgress, publish_tree
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets.base import Advance
@@ -30,6 +29,7 @@ from openssi_build.publish.tree import PHASES, TreeItem, read_tree
 from openssi_build.repository import snapshot_records, snapshots, web_page
 from openssi_build.repository.freshness import Allowed, check_newest, read_published_states, record_published_state
 from openssi_build.repository.snapshots import read_newest_snapshot
+from openssi_build.repository.web_page import EXTRAS
 from openssi_build.repository.writer import RepositoryWriter
 from openssi_build.signing import signed_text
 from openssi_build.verify import verifier

@@ -20,7 +20,7 @@ from openssi.core import files
 from openssi.core.compression import LIMIT
 from openssi.core.digests import hash_file
 from openssi.core.errors import Error
-from openssi_build.publish.places import EXTRAS, is_repository_path
+from openssi_build.publish.places import is_repository_path
 from openssi_build.publish.publisher import PublishProgress, read_dropped_files
 from openssi_build.publish.signed_snapshots import SignedSnapshot, open_snapshot, open_trees
 from openssi_build.publish.targets.base import LARGEST_RECORD, Target
@@ -391,7 +391,7 @@ class PublishedContents:
     def extras(self) -> frozenset[str]:
         """The files beside the indexes that `inv build-repo` writes: pages, client files, the list of snapshots."""
         names = {control.stanza_value(stanza, b"Package").decode() for stanza in self.signed[-1].stanzas}
-        return EXTRAS | web_page.divide_packages(names).keys()
+        return web_page.EXTRAS | web_page.divide_packages(names).keys()
 
     @cached_property
     def links(self) -> dict[str, str]:

@@ -3,24 +3,11 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
-from openssi_build import client_files
-from openssi_build.repository import snapshot_feed, snapshot_records, web_page
+from openssi_build.repository import web_page
 
 DIRECTORIES = ("dists", "pool", "snapshots", "kernels", "by-hash")
 _BELOW = tuple(f"{directory}/" for directory in DIRECTORIES)
-# Files that `inv build-repo` writes again for each publish: they are not downloaded. With many packages there are more pages.
-EXTRAS = frozenset(
-    (
-        web_page.PAGE,
-        web_page.SOURCES,
-        web_page.PREFERENCES,
-        Path(client_files.KEYRING).name,
-        snapshot_records.LIST,
-        snapshot_feed.FEED,
-    )
-)
 # The directories, and the indexes at the top of a flat repository in every form that apt reads.
 _OURS = re.compile(
     rf"(?:{'|'.join(DIRECTORIES)})(?:/.*)?|InRelease|Release(?:\.gpg)?"
@@ -37,7 +24,7 @@ _UNFINISHED = re.compile(
 
 def is_repository_path(path: str) -> bool:
     """Return True if ``path``, of a file or of a directory with ``/`` at its end, is in a place of a repository."""
-    return path in EXTRAS or bool(_OURS.fullmatch(path) or web_page.LIST_PAGE.fullmatch(path))
+    return path in web_page.EXTRAS or bool(_OURS.fullmatch(path) or web_page.LIST_PAGE.fullmatch(path))
 
 
 def is_listed(path: str) -> bool:

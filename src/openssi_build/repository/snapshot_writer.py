@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import asdict, replace
@@ -33,6 +32,7 @@ from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index import indexes, tables
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.store import COMPRESSIONS, ChunkStore, FileNote, read_notes, write_notes
+from openssi_build.repository.new_packages import NewPackageReader
 from openssi_build.repository.pool import IncomingPackage
 from openssi_build.repository.snapshot_records import PublishChanges, Snapshot
 from openssi_build.settings import DAY_S, RepositorySettings
@@ -80,8 +80,7 @@ class SnapshotWriter:
         self.boot = snapshots.read_boot_images(repo, self.before) if self.before else {}
         self.retired = retired.read_retired_suites(repo, self.before, settings)
         self.identity = self._identity()
-        self.inputs: dict[str, FileNote] = {}
-        self.inputs_renewed = False
+        self.reader = NewPackageReader(repo, settings, self.cache / "inputs", say)
         self.notes, self.tables = self._load_state()
         self.withdrawn = self.before.withdrawn if self.before else ()
         # An interrupted writer may have left them.
@@ -138,7 +137,7 @@ class SnapshotWriter:
         same = edited == self.tables and boot.listed == self.boot
         same = same and self.before is not None and self.before.kernels == snapshots.read_kernel_records(self.repo)
         if self.before and same and self.before.identity == self.identity and not self._needs_renewal():
-            if renewed or self.inputs_renewed:
+            if renewed or self.reader.has_new_notes:
                 self._save(self.tables)
             return self.before
         self.withdrawn = withdrawn.readmit_files(self.repo, self.withdrawn, added, self.say)
@@ -158,11 +157,10 @@ class SnapshotWriter:
         """
         plans = {place: plan.PackagePlan() for place in new}
         edited = self.tables
-        inputs = read_notes(self.cache / "inputs")
         published = {place: self._note_place(place) for place, origins in new.items() if origins}
         names: set[bytes] = set()
         for part in parts or pool.split_by_name(new):
-            packages = self._read_new_packages(part, published, inputs)
+            packages = self.reader.read_packages(part, published)
             new_names = {package.identity[0] for package in chain.from_iterable(packages.values())}
             if not names.isdisjoint(new_names):  # a file is not called by its package
                 return self._plan_packages(new, foreign, [new])
@@ -186,7 +184,6 @@ class SnapshotWriter:
                 self.store.prune(chunk.name for table in used for chunk in table.chunks)
             packages.clear()  # else they stay in memory while the next part is read
             decided.clear()
-        self.inputs_renewed = bool(self.inputs.items() - inputs.items())
         return plans, edited
 
     def _check_names(self, packages: Iterable[IncomingPackage], foreign: Set[str]) -> None:
@@ -221,54 +218,6 @@ class SnapshotWriter:
         if snapshot_records.find_missing_snapshot(snapshots.snapshot_numbers(self.repo), self.before):
             return True
         return self.before.valid_until > 0 and self.date > (self.before.date + self.before.valid_until) // 2
-
-    def _read_new_packages(
-        self,
-        new: Mapping[str, Sequence[Path]],
-        noted: Mapping[str, Mapping[str, FileNote]],
-        before: Mapping[str, FileNote],
-    ) -> dict[str, list[IncomingPackage]]:
-        """Read the files that are not published yet, by SUITE/COMPONENT; Error if some can't be published, after a line for each.
-
-        ``noted`` are the notes on published files, ``before`` those on files read before, which save reading them again.
-        """
-        top = f"{self.repo}/"
-        packages: dict[str, list[IncomingPackage]] = {}
-        faults: list[Error] = []
-        for place, origins in new.items():
-            own = self.settings.places[place]
-            names = self._list_unread(origins, noted.get(place, {}), before)
-            packages[place], refused = pool.read_incoming_packages(names, top, own)
-            faults += refused
-            dscs_and_debs = (package.incoming[0] for package in packages[place])
-            self.inputs |= {file.origin: file.note for file in dscs_and_debs if not file.origin.startswith(top)}
-        if len(faults) > 1:
-            for fault in faults:
-                self.say(f"refused: {fault}")
-            raise Error(f"{len(faults)} packages are refused", hint="nothing was published")
-        for fault in faults:
-            raise fault
-        return packages
-
-    def _list_unread(
-        self, origins: Sequence[Path], published: Mapping[str, FileNote], before: Mapping[str, FileNote]
-    ) -> list[str]:
-        """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
-        top = f"{self.repo}/"
-        known = {note.sha256 for note in published.values()}
-        names = []
-        for origin in origins:
-            name = os.fspath(origin)
-            if not (name.startswith(top) and name[len(top) :] in published):
-                name = os.path.abspath(name)  # noqa: PTH100 - for 10,000 files, making the Path takes longer than stat
-            if name.startswith(top) and name[len(top) :] in published:
-                continue  # check_pool() has checked it
-            note = before.get(name)
-            if not (note and note.sha256 in known and _is_unchanged(name, note)):
-                names.append(name)
-            elif not name.startswith(top):
-                self.inputs[name] = note
-        return names
 
     def _note_place(self, place: str) -> Mapping[str, FileNote]:
         """Return the notes on the files that a component, SUITE/COMPONENT, names."""
@@ -445,8 +394,7 @@ class SnapshotWriter:
         """Save the state for the next publish; if that fails, the next publish rebuilds it."""
         with contextlib.suppress(OSError):
             write_notes(self.cache / "pool", self.notes)
-            if self.inputs:
-                write_notes(self.cache / "inputs", self.inputs)
+            self.reader.save_notes()
             tables.save_tables(self.cache / "tables", edited)
             self.store.prune(chunk.name for table in edited.values() for chunk in table.chunks)
 
@@ -461,10 +409,3 @@ def _skipped_line(package: IncomingPackage, place: str, settings: RepositorySett
         f"{package.incoming[0].origin}: {name} {version} {architecture} is not published: {settings.places[place].keep} newer "
         f"versions exist; raise 'keep' of {decides} in openssi.toml to publish it too"
     )
-
-
-def _is_unchanged(name: str, note: FileNote) -> bool:
-    try:
-        return note.fits(os.stat(name))  # noqa: PTH116 - making the Path takes longer than stat
-    except FileNotFoundError:
-        return False

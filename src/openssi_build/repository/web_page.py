@@ -28,6 +28,8 @@ PAGE = "index.html"
 SOURCES = "openssi.sources"
 PREFERENCES = "openssi.pref"
 _KEYRING = Path(client_files.KEYRING).name
+# Files that each publish writes again: they are not downloaded. With many packages there are more pages.
+EXTRAS = frozenset((PAGE, SOURCES, PREFERENCES, _KEYRING, snapshot_feed.FEED, snapshot_records.LIST))
 # A repository with many packages lists them on pages of their own, each with a range of names. Whether a name begins a page depends on
 # that name alone, and no list links to another one: a publish makes only the pages of its own packages again.
 LIST_PAGE = re.compile(r"packages-[0-9a-f]{12}\.html")
@@ -149,9 +151,8 @@ def _format_list(repo: Path) -> str:
 
 def hash_page_state(repo: Path, settings: RepositorySettings, keyring: bytes) -> str:
     """Return a digest that changes with each file beside the indexes, and with all that it is made from, this package's code too."""
-    names = {PAGE, SOURCES, PREFERENCES, _KEYRING, snapshot_feed.FEED, snapshot_records.LIST}
     program = sorted((*Path(__file__).parent.rglob("*.py"), *client_files.TEMPLATES.iterdir()))
-    written = [repo / name for name in sorted(names | _find_lists(repo))]
+    written = [repo / name for name in sorted(EXTRAS | _find_lists(repo))]
     states = (path.lstat() for path in (*program, *written) if path.exists())
     identities = [(status.st_ino, status.st_size, status.st_ctime_ns) for status in states]
     newest = snapshots.read_newest_snapshot(repo)
@@ -180,8 +181,8 @@ def update_web_page(
     sections = [
         replace(
             make_section(repo, snapshot, suite, settings, tables.find_suite_items(published, suite, is_shown, keys)),
-            package_count=_count_names(names, suite, "/packages-"),
-            source_count=_count_names(names, suite, "/sources"),
+            package_count=_count_names(names, suite, "/Packages"),
+            source_count=_count_names(names, suite, "/Sources"),
         )
         for suite in settings.suites
     ]
@@ -195,14 +196,10 @@ def _list_names(table: IndexTable) -> set[str]:
     return {name.decode() for text in table.texts() for name in _NAMES.findall(b"\n\n" + text)}
 
 
-def _count_names(names: Mapping[str, Set[str]], suite: SuiteSettings, kind: str) -> int:
-    """Return how many different ``names``, which are by table, the tables of a ``kind`` have in ``suite``."""
-    own = (
-        table
-        for table in names
-        if table.startswith(f"{suite.codename}/") and table[table.rindex("/") :].startswith(kind)
-    )
-    return len(set().union(*map(names.__getitem__, own)))
+def _count_names(names: Mapping[str, Set[str]], suite: SuiteSettings, index: str) -> int:
+    """Return how many different ``names``, which are by table, the indexes of ``suite`` have whose paths end with ``index``."""
+    own = (parts[0] for path, parts in tables.suite_layout(suite).items() if path.endswith(index))
+    return len(set().union(*(names[table] for table in own)))
 
 
 def _find_changed_lists(lists: _Lists, changes: PublishChanges) -> set[str]:

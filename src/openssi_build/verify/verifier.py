@@ -14,11 +14,11 @@ from pathlib import Path
 from openssi.core.errors import Error
 from openssi.core.platforms import suite_named
 from openssi_build.project import Project
-from openssi_build.publish.places import EXTRAS
 from openssi_build.publish.publisher import name_some
 from openssi_build.publish.targets import registry
 from openssi_build.repository import freshness, snapshot_records, snapshots
 from openssi_build.repository.formats.release import RECORD_FIELD, parse_date_field
+from openssi_build.repository.web_page import EXTRAS
 from openssi_build.settings import Settings
 from openssi_build.signing import gpg, keyrings, signers
 from openssi_build.signing.keys import expiry_warnings

@@ -44,28 +44,28 @@ def write_indexes(
         else:
             plain = store.joined.get(names) or _hash_plain(names, store)
             effort = tables.table_form(parts[0]).effort
-            forms = {}
-            for suffix in settings.compress:
-                name = f"{path}.{suffix}"
-                # Only where the cache fits: a publish without it makes all files again.
-                unchanged = names in store.joined and earlier.get(path) == plain and name in earlier
-                if before and unchanged and _link_if_intact(before / name, staging / name, earlier[name]):
-                    forms[suffix] = earlier[name]
-                else:
-                    forms[suffix] = _write_form(f"{target}.{suffix}", names, suffix, store, effort)
+            # Only where the cache fits: a publish without it makes all files again.
+            unchanged = earlier if names in store.joined and earlier.get(path) == plain else {}
+            forms = {
+                suffix: _link_if_intact(f"{path}.{suffix}", before, staging, unchanged)
+                or _write_form(f"{target}.{suffix}", names, suffix, store, effort)
+                for suffix in settings.compress
+            }
             written[names] = plain, forms, target
         indexes[path] = plain
         indexes |= {f"{path}.{suffix}": index for suffix, index in forms.items()}
     return indexes
 
 
-def _link_if_intact(source: Path, target: Path, listed: ListedFile) -> bool:
-    """Make ``target`` a hard link to ``source`` and return True, if that is a file of ours with the ``listed`` hash."""
-    content = read_private_file(str(source))
-    if content is None or sha256(content).hexdigest() != listed.sha256:
-        return False
-    os.link(source, target)
-    return True
+def _link_if_intact(
+    path: str, before: Path | None, staging: Path, listed: Mapping[str, ListedFile]
+) -> ListedFile | None:
+    """Link ``path`` of ``before`` into ``staging`` and return its entry in ``listed``; None unless it is our file with that hash."""
+    content = read_private_file(f"{before}/{path}") if before and path in listed else None
+    if content is None or sha256(content).hexdigest() != listed[path].sha256:
+        return None
+    os.link(f"{before}/{path}", staging / path)
+    return listed[path]
 
 
 def _hash_plain(names: tuple[str, ...], store: ChunkStore) -> ListedFile:

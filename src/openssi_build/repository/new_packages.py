@@ -1,0 +1,83 @@
+"""Reading the files that a publish is given, but for those that are known to be published as they are."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from openssi.core.errors import Error
+from openssi_build.repository import pool
+from openssi_build.repository.index.store import FileNote, read_notes, write_notes
+from openssi_build.repository.pool import IncomingPackage
+from openssi_build.settings import RepositorySettings
+
+
+class NewPackageReader:
+    """The reader of one publish to ``repo``. The file ``notes`` has what earlier ones have read outside of it."""
+
+    def __init__(self, repo: Path, settings: RepositorySettings, notes: Path, say: Callable[[str], None]) -> None:
+        self._top = f"{repo}/"
+        self._settings = settings
+        self._path = notes
+        self._say = say
+        self._earlier = read_notes(notes)
+        self._notes: dict[str, FileNote] = {}
+
+    @property
+    def has_new_notes(self) -> bool:
+        """True if save_notes() would spare the next publish the reading of a file."""
+        return bool(self._notes.items() - self._earlier.items())
+
+    def save_notes(self) -> None:
+        """Save the notes on the files that this publish was given, if it was given any; raises OSError."""
+        if self._notes:
+            write_notes(self._path, self._notes)
+
+    def read_packages(
+        self, new: Mapping[str, Sequence[Path]], published: Mapping[str, Mapping[str, FileNote]]
+    ) -> dict[str, list[IncomingPackage]]:
+        """Read the files ``new`` that are not ``published``, both by SUITE/COMPONENT.
+
+        Raises Error if some can't be published, after a line for each.
+        """
+        packages: dict[str, list[IncomingPackage]] = {}
+        faults: list[Error] = []
+        for place, origins in new.items():
+            names = self._list_unread(origins, published.get(place, {}))
+            packages[place], refused = pool.read_incoming_packages(names, self._top, self._settings.places[place])
+            faults += refused
+            dscs_and_debs = (package.incoming[0] for package in packages[place])
+            self._notes |= {file.origin: file.note for file in dscs_and_debs if not file.origin.startswith(self._top)}
+        if len(faults) > 1:
+            for fault in faults:
+                self._say(f"refused: {fault}")
+            raise Error(f"{len(faults)} packages are refused", hint="nothing was published")
+        for fault in faults:
+            raise fault
+        return packages
+
+    def _list_unread(self, origins: Sequence[Path], published: Mapping[str, FileNote]) -> list[str]:
+        """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
+        top = self._top
+        known = {note.sha256 for note in published.values()}
+        names = []
+        for origin in origins:
+            name = os.fspath(origin)
+            if not (name.startswith(top) and name[len(top) :] in published):
+                name = os.path.abspath(name)  # noqa: PTH100 - for 10,000 files, making the Path takes longer than stat
+            if name.startswith(top) and name[len(top) :] in published:
+                continue  # check_pool() has checked it
+            note = self._earlier.get(name)
+            if not (note and note.sha256 in known and _is_unchanged(name, note)):
+                names.append(name)
+            elif not name.startswith(top):
+                self._notes[name] = note
+        return names
+
+
+def _is_unchanged(name: str, note: FileNote) -> bool:
+    try:
+        return note.fits(os.stat(name))  # noqa: PTH116 - making the Path takes longer than stat
+    except FileNotFoundError:
+        return False
