@@ -23,6 +23,7 @@ from openssi.cvip.server_pings import ServerPings
 _LOOK_S = 0.1  # a look at the sockets takes a fraction of a millisecond
 _DIRECTOR_LOOK_S = 0.05  # it pings the others, too
 _FULL_LOOK_S = 1.0  # for loads, nodes that are silent, and rules that somebody else has changed
+_LONGEST_PAUSE_S = 2.0  # others take a node for silent after open_ports.STALE_S
 _RELOAD_S = 10.0
 _TAKEOVER_S = 30.0  # in which every node's daemon has the root again, and reports
 _ANNOUNCED_S = (1.0, 5.0, 30.0)  # after a move, again: a switch may have missed the first one
@@ -102,6 +103,7 @@ class CvipNode:
                 end = time.monotonic() + _RELOAD_S
                 with NodeDatagrams(cluster, self._number) as datagrams:
                     while time.monotonic() < end and not self._cluster.follow():
+                        began = time.process_time()
                         changed = [
                             self._settings.follow(),  # before the report: it has the balanced ports alone
                             self._members.follow(),
@@ -110,7 +112,8 @@ class CvipNode:
                         ]
                         if any(changed) or time.monotonic() >= self._full_look_due:
                             self._follow(cluster)
-                        self._listen(cluster, datagrams, changes)
+                        pause = choose_pause(time.process_time() - began, directs=self._director == self._number)
+                        self._listen(cluster, datagrams, changes, pause)
 
     def _read_cluster(self) -> configuration.Cluster:
         cluster = configuration.load_cluster(self._root)
@@ -151,9 +154,11 @@ class CvipNode:
         virtual_server.update_table(self._root, self._address, {}, ())
         (self._root / cvip_state.FILE).unlink(missing_ok=True)
 
-    def _listen(self, cluster: configuration.Cluster, datagrams: NodeDatagrams, changes: socket.socket) -> None:
-        """Follow the reports of other nodes and the changes of cards until the next look at the sockets is due."""
-        due = time.monotonic() + (_DIRECTOR_LOOK_S if self._director == self._number else _LOOK_S)
+    def _listen(
+        self, cluster: configuration.Cluster, datagrams: NodeDatagrams, changes: socket.socket, seconds: float
+    ) -> None:
+        """Follow the reports of other nodes and the changes of cards for ``seconds``."""
+        due = time.monotonic() + seconds
         news = [datagrams.fileno(), changes.fileno()]
         while (left := due - time.monotonic()) > 0:
             ready = select.select(news, [], [], left)[0]
@@ -248,6 +253,14 @@ class CvipNode:
                 self._announcements = [time.monotonic() + delay for delay in _ANNOUNCED_S]
         except (Error, OSError) as problem:
             self._say(f"{card}: {problem}")  # it was renamed or removed at this moment; that is the next change
+
+
+def choose_pause(look_s: float, *, directs: bool) -> float:
+    """Return the seconds until the next look at the sockets, after one that took ``look_s`` seconds of the processor.
+
+    The daemon has priority over sshd and the membership: on a slow node it must not take more than a twentieth of the processor.
+    """
+    return min(max(19 * look_s, _DIRECTOR_LOOK_S if directs else _LOOK_S), _LONGEST_PAUSE_S)
 
 
 def _last_settings(root: Path) -> port_weights.CvipSettings:
