@@ -277,6 +277,24 @@ def test_both_nodes_see_the_same_cluster_and_the_same_files(walk: Tour) -> None:
     assert "10min" in walk.lines("systemctl show --property DefaultDeviceTimeoutUSec --value | cat", on=2)
 
 
+def test_clocks_agree_and_status_has_nothing_to_complain_of(walk: Tour) -> None:
+    walk.needs("3.4")
+    walk.until("ssi-timesync --timeout 600", r"^node 2: [+-]0\.\d+ s from", BOOT_S)
+    # The load figures of a node that is busy come late, and are then missing.
+    walk.until("ssi-status", r"3 of 3 nodes UP[\s\S]*^all is well", BOOT_S)
+    assert "up to date" in walk.ok("ssi-ksync --check", on=2)
+
+
+def test_a_node_is_shut_down_and_removed(walk: Tour) -> None:
+    # Early: three machines on two processors are slow for each other, and all that follows needs two.
+    walk.needs("3.2")
+    walk.ok("ssi-shutdown -h -n 3 -t 1500")
+    assert walk.lab.machines[3].wait_end(BOOT_S) == 0
+    walk.one.send("\n")
+    walk.ok("ssi-rmnode --yes 3")
+    assert "node3" not in walk.ok("cluster -v; cat /etc/hosts /etc/clustertab; ls /cluster /tftpboot/ssi")
+
+
 def test_nothing_of_the_cluster_listens_beyond_the_interconnect(walk: Tour) -> None:
     walk.needs("3.4")
     # sshd is the administrator's own; the last one is DHCP's, for who has no address yet.
@@ -361,14 +379,6 @@ def test_3_5_2_a_local_boot_device(walk: Tour) -> None:
     walk.reached.add("3.5.2")
 
 
-def test_clocks_agree_and_status_has_nothing_to_complain_of(walk: Tour) -> None:
-    walk.needs("3.4")
-    walk.until("ssi-timesync --timeout 600", r"^node 2: [+-]0\.\d+ s from", BOOT_S)
-    # The load figures of a node that is busy come late, and are then missing.
-    walk.until("ssi-status", r"3 of 3 nodes UP[\s\S]*^all is well", BOOT_S)
-    assert "up to date" in walk.ok("ssi-ksync --check", on=2)
-
-
 def test_a_killed_node_is_down_and_comes_back_from_its_own_disk(walk: Tour) -> None:
     walk.needs("3.5.2")
     walk.lab.machines[2].kill()
@@ -387,15 +397,6 @@ def test_a_killed_node_is_down_and_comes_back_from_its_own_disk(walk: Tour) -> N
     # The two disks may have exchanged their names.
     walk.until("swapon --noheadings --show=NAME", r"/dev/sd[ab][12]\s+/dev/sd[ab][12]", BOOT_S, on=2)
     assert "up to date" in walk.ok("ssi-ksync --check", on=2)
-
-
-def test_a_node_is_shut_down_and_removed(walk: Tour) -> None:
-    walk.needs("3.2")
-    walk.ok("ssi-shutdown -h -n 3 -t 1500")
-    assert walk.lab.machines[3].wait_end(BOOT_S) == 0
-    walk.one.send("\n")
-    walk.ok("ssi-rmnode --yes 3")
-    assert "node3" not in walk.ok("cluster -v; cat /etc/hosts /etc/clustertab; ls /cluster /tftpboot/ssi")
 
 
 def test_a_network_cut_of_a_minute_is_noticed_and_what_was_written_is_there(walk: Tour) -> None:
