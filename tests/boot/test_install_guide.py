@@ -377,6 +377,7 @@ def test_3_5_2_a_local_boot_device(walk: Tour) -> None:
     assert re.search(r"node 2 boots from /dev/sda1 of its own \(UUID=\S+\)", output)
     assert re.search(r"^2\s.*\sUUID=[-0-9a-f]+$", walk.ok("cat /etc/clustertab"), re.MULTILINE)
     walk.reached.add("3.5.2")
+    walk.until("ssi-status", r"^all is well", BOOT_S)
 
 
 def test_a_killed_node_is_down_and_comes_back_from_its_own_disk(walk: Tour) -> None:

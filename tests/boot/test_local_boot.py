@@ -19,10 +19,11 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.core import run
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import TCG_ARGUMENTS, Machine
+from openssi.core.qemu import Machine
 from openssi.netboot import kernel_images
 from openssi_build.lab import disk_image
 from openssi_build.lab.isolated_server import BootServer, netdev_words
+from openssi_build.lab.machines import TCG_ARGUMENTS
 from openssi_build.project import Project
 
 pytestmark = pytest.mark.boot

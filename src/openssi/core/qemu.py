@@ -24,9 +24,6 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
 
-# For the kernel of a test's machine. tcg translates a program again wherever it is loaded, and each branch that a mitigation hides:
-# without both, a program starts in half the time.
-TCG_ARGUMENTS = "norandmaps mitigations=off"
 _PROBE_S = 10.0
 _PROBE_CPU_S = 2.0  # ten times what the firmware takes, on a busy machine too: it is processor time
 _START_S = 120.0  # for qemu to open its sockets, on a loaded machine too

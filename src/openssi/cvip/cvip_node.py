@@ -258,7 +258,7 @@ class CvipNode:
 def choose_pause(look_s: float, *, directs: bool) -> float:
     """Return the seconds until the next look at the sockets, after one that took ``look_s`` seconds of the processor.
 
-    The daemon has priority over sshd and the membership: on a slow node it must not take more than a twentieth of the processor.
+    The daemon has priority over sshd and the membership: on a slow node it pauses 19 times as long as it looks, up to a limit.
     """
     return min(max(19 * look_s, _DIRECTOR_LOOK_S if directs else _LOOK_S), _LONGEST_PAUSE_S)
 

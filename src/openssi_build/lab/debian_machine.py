@@ -8,10 +8,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import TCG_ARGUMENTS, Machine, qemu_command
+from openssi.core.qemu import Machine, qemu_command
 from openssi.initrd import codecs, cpio
 from openssi.kernel.modules import find_kernel_modules
 from openssi_build.boot.qualified_kernels import QualifiedKernel
+from openssi_build.lab.machines import TCG_ARGUMENTS
 from openssi_build.upstream.chroot import Chroot
 
 _READY_S = 600

@@ -16,8 +16,8 @@ from openssi.core import run
 from openssi.core.boot_record import LINUX, pack_boot_record
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture
-from openssi.core.qemu import TCG_ARGUMENTS
 from openssi_build.cache import make_once
+from openssi_build.lab.machines import TCG_ARGUMENTS
 from openssi_build.project import Project
 from openssi_build.upstream.chroot_base import bootstrap_sources
 from openssi_build.upstream.mirror import Mirror

@@ -25,6 +25,9 @@ NETWORK = "10.10.0"
 CARD = "enp0s17"  # the first node's on the interconnect, by its place: see first_node_command()
 FLOPPY = "netboot-*/current/images/etherboot.dsk"  # below the component's directory of the repository
 _READY_S = 120  # for a helper to be ready, on a loaded machine too
+# For the kernel of an emulated machine. tcg translates a program again wherever it is loaded, and each branch that a mitigation
+# hides: without both, a program starts in half the time.
+TCG_ARGUMENTS = "norandmaps mitigations=off"
 HOST = "10.0.2.2"  # how a guest reaches this machine's loopback through qemu's user network
 
 

@@ -19,10 +19,10 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import files, run
-from openssi.core.qemu import TCG_ARGUMENTS, Machine, qemu_command
+from openssi.core.qemu import Machine, qemu_command
 from openssi.initrd import assembly, failover_layer
 from openssi_build.boot import initrd_images, qualified_kernels
-from openssi_build.lab.machines import Lab, machine_mac
+from openssi_build.lab.machines import TCG_ARGUMENTS, Lab, machine_mac
 from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings
 
