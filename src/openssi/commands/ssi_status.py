@@ -9,9 +9,17 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, health, kernel_choice, localboot, remote_commands, service_address
+from openssi.cluster import (
+    boot_services,
+    configuration,
+    health,
+    kernel_choice,
+    localboot,
+    remote_commands,
+    service_address,
+)
 from openssi.cluster.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.configuration import is_init_node, this_node_number
+from openssi.cluster.configuration import Cluster, is_init_node, this_node_number
 from openssi.cluster.health import Problem
 from openssi.cluster.load_figures import Load
 from openssi.cluster.membership import DOWN, LIVING, NEVERUP, UP
@@ -23,6 +31,7 @@ from openssi.core.errors import Error
 from openssi.core.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, original_settings, port_weights
 from openssi.initrd import installed_images
+from openssi.netboot import dhcp
 
 _PERIOD_S = 2.0
 _IMAGES_S = 60.0  # checking the boot images rebuilds them in memory
@@ -56,7 +65,7 @@ def main(argv: Sequence[str]) -> int:
         return check_init_node(root, as_json=options.json)
     if options.json:
         view = observe_cluster(root)
-        problems = attention_lines(root, view, installed_images.list_image_problems(root))
+        problems = attention_lines(root, view, list_boot_problems(view.cluster))
         cvip = cvip_state.read_cvip_state(root)
         record = {"name": view.cluster.name, "nodes": node_facts(view), "attention": problems}
         print(json.dumps(record | ({"cvip": cvip_state.state_record(cvip)} if cvip else {})))
@@ -66,7 +75,7 @@ def main(argv: Sequence[str]) -> int:
     while True:
         view = observe_cluster(root)
         if time.monotonic() >= due:
-            images, due = list(installed_images.list_image_problems(root)), time.monotonic() + _IMAGES_S
+            images, due = list_boot_problems(view.cluster), time.monotonic() + _IMAGES_S
         problems = attention_lines(root, view, images)
         lines = status_screen(view, problems, colour=options.watch or sys.stdout.isatty())
         if not options.watch:
@@ -123,8 +132,19 @@ def node_facts(view: ClusterView) -> list[dict[str, object]]:
     return records
 
 
+def list_boot_problems(cluster: Cluster) -> list[str]:
+    """Return a line for each image that is not up to date, or else for the tree that serves them; hooks of packages hide both."""
+    if images := list(installed_images.list_image_problems(cluster.root)):
+        return images
+    try:
+        stale = boot_services.compare_boot_server(cluster).stale
+    except (Error, OSError) as problem:
+        return [f"/{dhcp.TREE} is not renewed: {problem}"]
+    return [f"/{dhcp.TREE} is not up to date: nodes boot what was there before; run ssi-ksync"] if stale else []
+
+
 def attention_lines(root: Path, view: ClusterView, images: Iterable[str]) -> list[str]:
-    """Return the problems that need attention, a line each; ``images`` are those of list_image_problems()."""
+    """Return the problems that need attention, a line each; ``images`` are those of list_boot_problems()."""
     return [*_node_lines(root, view), *images, *_service_address_lines(root, view), *_cvip_lines(root, view)]
 
 

@@ -162,6 +162,16 @@ def test_status_names_the_nodes_that_run_another_kernel_than_the_chosen(cluster_
     ]
 
 
+def test_status_names_a_tree_that_a_kernel_hook_could_not_write(cluster_tree: Path, run: Run) -> None:
+    cluster = configuration.load_cluster(cluster_tree)
+    assert ssi_status.list_boot_problems(cluster) == []
+    install(cluster_tree, NEW)
+    (line,) = ssi_status.list_boot_problems(cluster)
+    assert line.startswith("/tftpboot is not up to date") and line.endswith("run ssi-ksync")
+    run("ssi-ksync")
+    assert ssi_status.list_boot_problems(cluster) == []
+
+
 def test_status_names_the_nodes_that_run_replaced_programs_and_can_be_rebooted(cluster_tree: Path) -> None:
     view = observe_cluster(cluster_tree)
     for number in (1, 2):
