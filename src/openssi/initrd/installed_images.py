@@ -1,6 +1,6 @@
 """The images of this machine's kernels, /boot/openssi-initrd.img-VERSION: made from what is installed, and compared with it.
 
-An image is its own record: it is up to date if it would be made again with the same files, whatever they come from.
+An image is its own record: it is up to date if it would be made again with the same files and codec, whatever they come from.
 """
 
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from openssi.core.errors import Error, file_error
-from openssi.initrd import assembly, drivers
+from openssi.initrd import assembly, codecs, drivers
 from openssi.initrd.hooks import find_hooks
 from openssi.initrd.image_settings import AUTO, ImageSettings, read_image_settings
 from openssi.kernel.firmware import firmware_directories
@@ -154,6 +154,12 @@ def _summarize_changes(old: bytes, new: bytes, where: str) -> str:
         names = [line[2:] for line in report.compare_image_files(old, new, where)]
     except Error:
         return "damaged"
+    if not names and _list_codecs(old, where) != _list_codecs(new, where):
+        return "compression"
     names = [name for name in names if not any(other.startswith(f"{name}/") for other in names)]  # no directories
     more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
     return ", ".join(names[:_SHOWN]) + more
+
+
+def _list_codecs(image: bytes, where: str) -> set[str]:
+    return {segment.codec for segment in codecs.read_segments(image, where)}

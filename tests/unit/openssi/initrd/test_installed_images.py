@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -79,8 +81,9 @@ def configure_overlay(top: Path, more: str = "") -> None:
         (install_firmware, "lib/firmware/rtl_nic/rtl8168d-1.fw"),
         (install_microcode, "kernel/x86/microcode/GenuineIntel.bin"),
         (configure_overlay, "etc/motd"),
+        (lambda top: write(top / "etc/mkinitrd/mkinitrd.conf", 'compress = "gzip"\n'), "init"),
     ],
-    ids=["list", "busybox", "hook", "dkms", "firmware", "microcode", "overlay"],
+    ids=["list", "busybox", "hook", "dkms", "firmware", "microcode", "overlay", "codec"],
 )  # fmt: skip
 def test_a_changed_input_makes_the_image_out_of_date_until_it_is_made_again(
     change: Callable[[Path], None], name: str, top: Path, monkeypatch: pytest.MonkeyPatch
@@ -92,6 +95,13 @@ def test_a_changed_input_makes_the_image_out_of_date_until_it_is_made_again(
     assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
     assert list(list_image_problems(top)) == []
     assert name in files_of(image_path(top, VERSION).read_bytes())
+
+
+def test_a_full_boot_is_named_as_the_reason(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    configure_overlay(top)
+    monkeypatch.setattr("os.statvfs", lambda _: os.statvfs_result((1024, 1024, 9, 1, 1, 0, 0, 0, 0, 255)))
+    (problem,) = list_image_problems(top)
+    assert re.search(r"out of date \(etc/motd\), and /boot is full: [\d,]+ bytes needed, 1,024 free", problem)
 
 
 def test_compressed_firmware_is_unpacked_for_kernels_that_cannot(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
