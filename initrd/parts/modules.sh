@@ -28,7 +28,7 @@ $new_aliases"
     load_for_devices
 }
 
-# Load the listed modules that no device asks for, such as netconsole; that one needs the interconnect's address.
+# Load the listed modules that wait for no device, such as netconsole; that one needs the interconnect's address.
 load_listed() {
     # shellcheck disable=SC2046 # a list
     load $(cat /lib/openssi/load)

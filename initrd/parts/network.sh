@@ -19,11 +19,13 @@ bring_interconnect_up() {
 # Wait for the interface that the machine booted from, or for any if the loader named none.
 find_interfaces() {
     tries=0
-    all_interfaces=
     bootif=${ssi_mac:-$bootif}
+    # Of two cards one may appear late: the first to be there need not be the one with the cable.
+    case $bootif in *,*) doubtful=1 ;; *) doubtful= ;; esac
     load_for_devices
     until list_interfaces; do
         tries=$((tries + 1))
+        [ $tries != 90 ] || load_listed # a driver that names no device
         [ $((tries % 100)) != 99 ] || complain "$(why_no_interface) (still waiting)"
         [ -z "$ssi_debug" ] || [ $tries != 300 ] || shell
         [ -z "$ssi_mac" ] || [ $tries != 300 ] || allow_all_interfaces
@@ -37,7 +39,7 @@ find_interfaces() {
 allow_all_interfaces() {
     complain "no network interface has the address $bootif of this node's boot device: trying all;" \
         "if the card was replaced: ssi-chnode $ssi_node --mac ADDRESS, then ssi-ksync"
-    bootif='' all_interfaces=1
+    bootif='' doubtful=1
 }
 
 list_interfaces() {
@@ -185,7 +187,7 @@ use_answer() {
 # Other networks may have a DHCP server too. If the loader did not name the interface, the server must answer on it, or another member
 # of root failover: while all of them start, nobody has the server's address.
 leads_to_the_cluster() {
-    [ "$interfaces" != " $interface" ] || [ -n "$all_interfaces" ] || return 0
+    [ "$interfaces" != " $interface" ] || [ -n "$doubtful" ] || return 0
     [ -n "$ssi_server" ] || return 0
     members=$(sed "/^$ssi_node /d; s/^[0-9]* \([0-9.]*\) .*/\1/" /etc/failover.members 2>/dev/null)
     for _ in 1 2 3; do

@@ -247,6 +247,7 @@ def test_a_usb_keyboard_gets_its_driver_in_the_rescue_shell(make: Make, boot: Bo
 def test_the_interconnect_is_a_vlan_with_the_mtu_and_routes_of_dhcp(
     server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:
+    server.do("ip link set eth0 mtu 9000")
     server.do(
         "ip link add link eth0 name eth0.7 type vlan id 7; ip addr add 10.10.7.1/24 dev eth0.7; ip link set eth0.7 up"
     )
@@ -260,6 +261,7 @@ def test_the_interconnect_is_a_vlan_with_the_mtu_and_routes_of_dhcp(
     assert "10.77.0.0/16 via 10.10.7.9 dev eth0.7" in routes
     assert "10.10.7.0/24 dev eth0.7" in routes  # nothing takes the place of the route to the interconnect
     assert node.command("cat /sys/class/net/eth0*/mtu")[1].split() == ["9000", "9000"]
+    assert node.command("ping -c 1 -s 8900 -W 300 10.10.7.1")[0] == 0
 
 
 def test_a_local_root_is_found_by_its_label(

@@ -51,7 +51,7 @@ def builder(
 
 def test_a_driver_of_dkms_is_in_the_image_until_its_package_is_purged(builder: tuple[Chroot, str]) -> None:
     chroot, version = builder
-    (chroot.path / "etc/mkinitrd/modules").write_text("r8169\n?r8168\n")
+    (chroot.path / "etc/mkinitrd/modules").write_text("r8169\n")
 
     def dpkg(*words: str) -> str:
         """Run dpkg, which must end well, and return the files of the image."""

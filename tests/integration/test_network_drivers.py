@@ -79,6 +79,11 @@ def kernel(
     return find_kernel_modules(held.tree, held.abi)
 
 
+def test_the_shipped_list_makes_an_image_for_each_kernel(kernel: Modules) -> None:
+    chosen = drivers.choose_drivers(drivers.read_driver_list(ROOT / "initrd/modules.default"), kernel)
+    assert {"virtio_net", "hv_vmbus"} <= selection.select_modules(kernel, chosen, TableOfAliases(kernel)).why.keys()
+
+
 def _loaded(image: dict[str, str], kernel: Modules, table: TableOfAliases) -> set[str]:
     """Return the modules of ``image`` that devices load, one bus after the other, and those that they need."""
     buses, loaded = set(AT_POWER_ON), set[str]()

@@ -142,7 +142,7 @@ def _base(inputs: InitrdInputs, modules: dict[str, Path], information: ModinfoCa
         f"lib/modules/{kernel.version}/modules.alias": module_tables.format_aliases(kernel, aliases),
         "etc/modprobe.d/openssi.conf": module_tables.format_settings(kernel, modules, chosen.options),
         "lib/openssi/drivers": (" ".join(chosen.modules) or "none") + "\n",
-        "lib/openssi/load": " ".join(module_tables.without_device(kernel, chosen.modules, aliases)) + "\n",
+        "lib/openssi/load": " ".join(module_tables.always_loaded(kernel, chosen, aliases)) + "\n",
     }
     entries = [
         cpio.file_entry("init", (inputs.parts / "init").read_bytes(), 0o755),

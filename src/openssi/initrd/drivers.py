@@ -96,6 +96,7 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
             notes.append(f"{request.where}: '{request.name}' is now called '{name}'")
         else:
             name = request.name
+        words = _options(request, kernel)
         try:
             modules = _resolve(name, request, kernel)
         except UnknownDriverError:
@@ -107,9 +108,9 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
             builtin.append(name)
             notes.append(f"{request.where}: '{name}' is built into kernel {kernel.version}")
             if request.options:
-                words = " ".join(f"{name}.{option}" for option in request.options)
+                given = " ".join(f"{name}.{option}" for option in request.options)
                 notes.append(
-                    f"{request.where}: its options belong to the kernel's arguments, see ssi-kernel(8): {words}"
+                    f"{request.where}: its options belong to the kernel's arguments, see ssi-kernel(8): {given}"
                 )
         for module in modules:
             if module in excluded:
@@ -117,11 +118,22 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
             chosen[module] = None
             if module in kernel.blacklist:
                 notes.append(f"{request.where}: '{module}' is blacklisted in modprobe.d: no device will load it")
-            if request.options:
-                options[module] = options.get(module, ()) + request.options
+            if words:
+                options[module] = options.get(module, ()) + words
     if lacking:
         notes.append(f"optional, and not in kernel {kernel.version}: {', '.join(lacking)}")
     return ChosenDrivers(tuple(chosen), options, tuple(builtin), excluded, tuple(notes))
+
+
+def _options(request: DriverRequest, kernel: Modules) -> tuple[str, ...]:
+    """Return the options of a line, after those that modprobe.d has for its name if that is an alias: busybox ignores them."""
+    for word in request.options:
+        if normalize_module_name(word.lstrip("?!")) in kernel.dependencies:
+            raise Error(f"{request.where}: '{word}' is a module, not an option", hint="write one driver a line")
+    if normalize_module_name(request.name) in kernel.dependencies:
+        return request.options
+    lines = (words[2:] for words in kernel.configuration if list(words[:2]) == ["options", request.name])
+    return (*(option for line in lines for option in line), *request.options)
 
 
 def _excluded(requests: Iterable[DriverRequest], kernel: Modules) -> dict[str, str]:

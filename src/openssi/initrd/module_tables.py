@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+from openssi.initrd.drivers import ChosenDrivers
 from openssi.kernel.modules import Modules, normalize_module_name
 
 # Aliases with a colon that no device on a bus has.
@@ -60,10 +61,14 @@ def format_settings(kernel: Modules, names: Collection[str], options: Mapping[st
     return "".join(f"{line}\n" for line in lines)
 
 
-def without_device(kernel: Modules, names: Iterable[str], aliases: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    """Yield those of the modules ``names`` that no device can load, with their softdeps, in loading order."""
-    for name in names:
-        if not any(":" in alias and not alias.startswith(_NO_DEVICE) for alias in aliases[name]):
+def always_loaded(kernel: Modules, chosen: ChosenDrivers, aliases: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield the listed modules that do not wait for a device, with their softdeps, in loading order.
+
+    These are those that no device can load, and those with options, which may be what describes the device (``ipmi_si ports=``).
+    """
+    for name in chosen.modules:
+        has_devices = any(":" in alias and not alias.startswith(_NO_DEVICE) for alias in aliases[name])
+        if name in chosen.options or not has_devices:
             yield from (module for module in _with_softdeps(kernel, name) if module in aliases)
 
 

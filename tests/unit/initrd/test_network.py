@@ -46,6 +46,7 @@ def test_a_machine_that_boots_by_an_entry_on_its_disk_waits_while_another_is_tha
 _CARDS = """
 ssi_node=2
 load_for_devices() { :; }
+load_listed() { echo "listed modules"; }
 usleep() { waited=$((waited + 1)); }
 start_interfaces() { echo "$interfaces after $((waited / 10)) s"; }
 complain() { echo "$*" | cut -d ' ' -f 1-7; }
@@ -62,10 +63,24 @@ find_interfaces
     ids=["there", "replaced"],
 )
 def test_a_node_with_a_new_card_starts_from_its_boot_device(tmp_path: Path, mac: str, expected: list[str]) -> None:
+    assert _find_interfaces(tmp_path, f"ssi.mac={mac}")[-len(expected) :] == expected
+
+
+def test_listed_modules_are_loaded_before_a_missing_card_is_reported(tmp_path: Path) -> None:
+    assert _find_interfaces(tmp_path, "ssi.mac=52:54:00:00:00:99")[0] == "listed modules"
+
+
+@pytest.mark.parametrize(("more", "verdict"), [("", "taken"), (",52:54:00:00:00:99", "refused")], ids=["one", "two"])
+def test_one_card_of_two_is_taken_only_if_the_server_answers_on_it(tmp_path: Path, more: str, verdict: str) -> None:
+    then = "interface=eth1; ping() { false; }; if leads_to_the_cluster; then echo taken; else echo refused; fi"
+    assert _find_interfaces(tmp_path, f"ssi.server=10.0.0.254 ssi.mac=52:54:00:00:00:02{more}", then)[-1] == verdict
+
+
+def _find_interfaces(cards: Path, parameters: str, then: str = "") -> list[str]:
+    """Return the output of the search on a machine with two cards, and of the commands ``then``."""
     for number in (1, 2):
-        (tmp_path / f"eth{number - 1}/device").mkdir(parents=True)
-        (tmp_path / f"eth{number - 1}/address").write_text(f"52:54:00:00:00:0{number}\n")
+        (cards / f"eth{number - 1}/device").mkdir(parents=True)
+        (cards / f"eth{number - 1}/address").write_text(f"52:54:00:00:00:0{number}\n")
     parts = [(ROOT / f"initrd/parts/{name}.sh").read_text() for name in ("parameters", "network")]
-    script = "\n".join([*parts, f"read_parameters ssi.mac={mac}", _CARDS]).replace("/sys/class/net", str(tmp_path))
-    lines = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
-    assert lines[-len(expected) :] == expected
+    script = "\n".join([*parts, f"read_parameters '{parameters}'", _CARDS, then]).replace("/sys/class/net", str(cards))
+    return run.output(["sh", "-c", script], timeout=60).decode().splitlines()

@@ -33,6 +33,12 @@ def test_options_follow_the_name(kernel: Modules) -> None:
     assert _choose("e1000 debug=1 x=2\ne1000 y=3", kernel).options == {"e1000": ("debug=1", "x=2", "y=3")}
 
 
+def test_a_listed_alias_has_its_options_of_modprobe_d(kernel: Modules) -> None:
+    lines = ("alias bond0 e100", "options bond0 mode=1", "options e1000 debug=1")
+    configured = Modules(kernel.directory, [line.split() for line in lines])
+    assert _choose("bond0 x=2\ne1000", configured).options == {"e100": ("mode=1", "x=2")}
+
+
 def test_an_old_name_still_works_and_is_reported_once(kernel: Modules) -> None:
     chosen = _choose("eepro100\n", kernel)
     assert chosen.modules == ("e100",)
@@ -54,6 +60,8 @@ def test_the_options_of_a_builtin_are_for_the_kernel_s_command_line(kernel: Modu
     ("text", "message"),
     [
         ("e1000\ne1001\n", r"modules:2: kernel 6.1-test has no module 'e1001' \(did you mean e100"),
+        ("e1000 debug r8169", r"modules:1: 'r8169' is a module, not an option \(write one driver a line\)"),
+        ("?nosuch ?snd-hda", "'\\?snd-hda' is a module, not an option"),
         ("zzzzzz", "has no module 'zzzzzz'"),
         ("1234:5678", "no module of kernel 6.1-test drives the PCI device 1234:5678"),
         (

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from openssi.initrd import module_tables
+from openssi.initrd.drivers import ChosenDrivers
 from openssi.kernel.modprobe_configuration import read_modprobe_configuration
 from openssi.kernel.modules import Modules
 
@@ -55,9 +56,17 @@ def test_modprobe_d_is_kept_for_the_modules_of_the_image_and_the_list_has_the_la
 
 def test_a_listed_module_that_no_device_loads_is_loaded_with_its_softdeps(kernel: Modules) -> None:
     aliases = {"bonding": ["rtnl-link-bond"], "loop": ["devname:loop-control"], "r8168": ["pci:v1d2*"]}
-    assert list(module_tables.without_device(kernel, ["bonding", "r8168"], aliases)) == ["bonding", "loop"]
+    assert list(module_tables.always_loaded(kernel, ChosenDrivers(("bonding", "r8168")), aliases)) == [
+        "bonding",
+        "loop",
+    ]
+
+
+def test_a_listed_module_with_options_does_not_wait_for_a_device(kernel: Modules) -> None:
+    chosen = ChosenDrivers(("r8168",), {"r8168": ("ports=0xca2",)})
+    assert list(module_tables.always_loaded(kernel, chosen, {"r8168": ["pci:v1d2*"]})) == ["r8168"]
 
 
 @pytest.mark.parametrize("alias", ["dmi*:rvn*nVIDIA*:rn*FN68PT*:", "input:b*v*p*e*-e*", "vfio_pci:v*d*sv*"])
 def test_a_board_an_input_device_and_a_virtual_machine_load_no_module(alias: str, kernel: Modules) -> None:
-    assert list(module_tables.without_device(kernel, ["r8168"], {"r8168": [alias]})) == ["r8168"]
+    assert list(module_tables.always_loaded(kernel, ChosenDrivers(("r8168",)), {"r8168": [alias]})) == ["r8168"]
