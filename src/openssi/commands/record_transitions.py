@@ -17,7 +17,7 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files, run
 from openssi.core.errors import CommandError, Error
-from openssi.initrd import installed_images, microcode
+from openssi.initrd import microcode
 
 _HOOK_S = 60.0
 
@@ -47,6 +47,8 @@ def main(argv: Sequence[str]) -> int:
     # A node notes its processor when it boots: the first of its kind has come up without microcode. The images are made again
     # once for it: the nodes that come up meanwhile do not wait for them, and after a failure ssi-status names the images.
     if came_up and files.write_if_changed(root / "run/ssi/processors", "\n".join(microcode.list_processors(root))):
+        from openssi.initrd import installed_images  # all of mkinitrd, which the other calls need not wait for
+
         with files.lock_file(root / "run/ssi/images.lock"):
             if not installed_images.has_current_microcode(root):
                 run.run([root / "usr/lib/openssi/renew-initrds"], timeout=run.PATIENCE_S)
