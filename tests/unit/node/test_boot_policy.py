@@ -241,6 +241,27 @@ def test_what_is_enabled_for_the_init_node_cannot_be_started_by_hand_on_another(
     assert refused("one") == set()
 
 
+def test_the_generator_starts_few_programs_however_many_units_are_enabled(
+    tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    policy(tree, POLICY)
+    as_node(tree, 2, "node")
+    wants = tree / "etc/systemd/system/multi-user.target.wants"
+    wants.mkdir()
+    for number in range(30):
+        (wants / f"daemon{number}.service").touch()
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    for name in ("awk", "cat", "find", "ln", "mkdir", "sed"):
+        (programs / name).write_text(f'#!/bin/sh\necho "$LC_ALL" >>{tmp_path}/calls\nexec /usr/bin/{name} "$@"\n')
+        (programs / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(programs))
+    generate(tree, tmp_path)
+    locales = (tmp_path / "calls").read_text().splitlines()
+    assert set(locales) == {"C"}
+    assert len(locales) <= 10
+
+
 def test_a_node_has_a_tmp_of_its_own_though_the_init_node_s_is_on_the_root(tree: Path, tmp_path: Path) -> None:
     policy(tree, "")
     (tree / "etc/systemd/system/tmp.mount").symlink_to("/dev/null")
