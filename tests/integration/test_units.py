@@ -64,6 +64,19 @@ def test_the_programs_by_which_a_daemon_removes_its_address_are_not_killed(unit:
     assert _run_beside_systemd("restarted_often.sh", tmp_path, "probe.service") == b"[0]\n"
 
 
+def test_the_daemon_of_the_cvip_is_left_out_only_where_the_settings_name_none(tmp_path: Path) -> None:
+    needs("unshare", "systemctl")
+    lines = (ROOT / "cvip/systemd/openssi-cvip.service").read_text().splitlines()
+    (condition,) = [line for line in lines if line.startswith("ExecCondition=")]
+    (tmp_path / "set.toml").write_text('interface = "eth0"\ncvip = "192.0.2.1"\n')
+    (tmp_path / "none.toml").write_text('interface = "eth0"\n# cvip = "192.0.2.1"\n')
+    names = ("set", "none", "unreadable")
+    for name in names:
+        own = condition.replace("/cluster/etc/cluster.toml", f"{tmp_path}/{name}.toml")
+        (tmp_path / f"{name}.service").write_text(f"[Service]\n{own}\nExecStart=sleep infinity\n")
+    assert _run_beside_systemd("started_once.sh", tmp_path, *names).split() == [b"active", b"inactive", b"active"]
+
+
 def _daemons() -> list[Path]:
     directories = [_UNITS, ROOT / "cvip/systemd", ROOT / "loadlevel", ROOT / "netboot/systemd"]
     units = [unit for directory in directories for unit in directory.glob("*.service")]
