@@ -7,8 +7,10 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from openssi.cluster import (
+    boot_services,
     configuration,
     derived_files,
     failover,
@@ -213,6 +215,7 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_c
         for line in localboot.install_boot_device(cluster, node):
             print(f"node {node.number}: {line}")
     failover.put_grub_aside(cluster.root)
+    _sync_tree(cluster.root)
     print(f"node {names} take part in root failover from their next boot on: restart all together, ssi-shutdown -r")
 
 
@@ -236,3 +239,13 @@ def _remove(cluster: Cluster) -> None:
     if not failover_settings.is_member(cluster.root):
         failover.restore_grub(cluster.root)
     print("\n".join(localboot.update_boot_devices(cluster)))
+    _sync_tree(cluster.root)
+
+
+def _sync_tree(root: Path) -> None:
+    """Let the tftp tree follow the members' images. They boot from their own devices: a failure here undoes nothing."""
+    try:
+        with configuration.lock_cluster(root):
+            boot_services.sync_boot_server(configuration.load_cluster(root))
+    except (Error, OSError) as problem:
+        print(f"warning: {problem}; run ssi-ksync", file=sys.stderr)

@@ -11,7 +11,7 @@ import pytest
 from support import machine_tree
 from support.commands import run_command
 
-from openssi.cluster import configuration, localboot, remote_commands
+from openssi.cluster import configuration, failover_settings, localboot, remote_commands
 from openssi.cluster.cluster_view import observe_cluster
 from openssi.cluster.kernel_choice import read_default_entry
 from openssi.cluster.load_figures import Load
@@ -170,6 +170,14 @@ def test_status_names_a_tree_that_a_kernel_hook_could_not_write(cluster_tree: Pa
     assert line.startswith("/tftpboot is not up to date") and line.endswith("run ssi-ksync")
     run("ssi-ksync")
     assert ssi_status.list_boot_problems(cluster) == []
+
+
+def test_the_tree_follows_when_root_failover_takes_its_images_away(cluster_tree: Path, run: Run) -> None:
+    (cluster_tree / failover_settings.SETTINGS).write_text('device = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"\n')
+    (cluster_tree / f"boot/openssi-initrd.img-{FIRST}@failover").write_text("with the layer")
+    run("ssi-ksync")
+    run("ssi-failover off")
+    assert ssi_status.list_boot_problems(configuration.load_cluster(cluster_tree)) == []
 
 
 def test_status_names_the_nodes_that_run_replaced_programs_and_can_be_rebooted(cluster_tree: Path) -> None:
