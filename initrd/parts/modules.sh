@@ -28,8 +28,8 @@ $new_aliases"
     load_for_devices
 }
 
-# Load the listed modules that wait for no device, such as netconsole; that one needs the interconnect's address.
+# load_listed [EXCEPT]: load the listed modules that wait for no device, such as netconsole; that one needs the interconnect's address.
 load_listed() {
     # shellcheck disable=SC2046 # a list
-    load $(cat /lib/openssi/load)
+    load $(sed "${1:+s/\\<$1\\>//}" /lib/openssi/load)
 }

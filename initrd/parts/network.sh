@@ -21,11 +21,12 @@ find_interfaces() {
     tries=0
     bootif=${ssi_mac:-$bootif}
     # Of two cards one may appear late: the first to be there need not be the one with the cable.
-    case $bootif in *,*) doubtful=1 ;; *) doubtful= ;; esac
+    # Not for ever: a member of root failover may be the only one that runs.
+    case $failures:$bootif in [0-2]:*,*) doubtful=1 ;; *) doubtful= ;; esac
     load_for_devices
     until list_interfaces; do
         tries=$((tries + 1))
-        [ $tries != 90 ] || load_listed # a driver that names no device
+        [ $tries != 90 ] || load_listed netconsole # for a driver that names no device
         [ $((tries % 100)) != 99 ] || complain "$(why_no_interface) (still waiting)"
         [ -z "$ssi_debug" ] || [ $tries != 300 ] || shell
         [ -z "$ssi_mac" ] || [ $tries != 300 ] || allow_all_interfaces
@@ -188,7 +189,7 @@ use_answer() {
 # of root failover: while all of them start, nobody has the server's address.
 leads_to_the_cluster() {
     [ "$interfaces" != " $interface" ] || [ -n "$doubtful" ] || return 0
-    [ -n "$ssi_server" ] || return 0
+    [ -n "$ssi_server" ] && [ -z "$ssi_alone" ] || return 0
     members=$(sed "/^$ssi_node /d; s/^[0-9]* \([0-9.]*\) .*/\1/" /etc/failover.members 2>/dev/null)
     for _ in 1 2 3; do
         for other in $ssi_server $members; do

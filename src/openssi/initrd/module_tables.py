@@ -68,7 +68,7 @@ def always_loaded(kernel: Modules, chosen: ChosenDrivers, aliases: Mapping[str, 
     """
     for name in chosen.modules:
         has_devices = any(":" in alias and not alias.startswith(_NO_DEVICE) for alias in aliases[name])
-        if name in chosen.options or not has_devices:
+        if (name in chosen.options and name not in kernel.blacklist) or not has_devices:
             yield from (module for module in _with_softdeps(kernel, name) if module in aliases)
 
 

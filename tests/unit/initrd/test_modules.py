@@ -32,3 +32,10 @@ def test_a_device_that_a_driver_makes_gets_its_driver_too_and_none_is_loaded_twi
     part = (ROOT / "initrd/parts/modules.sh").read_text().replace("/sys/", f"{tmp_path}/sys/")
     output = run.output(["sh", "-c", f'cd "$1"\n{part}\n{_MACHINE}', "sh", tmp_path], timeout=60)
     assert output == b"cpu:\npci:chipset\nplatform:watchdog\n"
+
+
+def test_a_listed_module_can_be_left_for_later(tmp_path: Path) -> None:
+    (tmp_path / "load").write_text("softdog netconsole bonding\n")
+    part = (ROOT / "initrd/parts/modules.sh").read_text().replace("/lib/openssi", str(tmp_path))
+    script = f'{part}\nload() {{ echo "$@"; }}; load_listed netconsole; load_listed'
+    assert run.output(["sh", "-c", script], timeout=60) == b"softdog bonding\nsoftdog netconsole bonding\n"

@@ -43,10 +43,11 @@ def test_a_machine_that_boots_by_an_entry_on_its_disk_waits_while_another_is_tha
     assert lines == expected
 
 
+_OTHER_CARD = ",52:54:00:00:00:99"
 _CARDS = """
 ssi_node=2
 load_for_devices() { :; }
-load_listed() { echo "listed modules"; }
+load_listed() { echo "listed modules but $1"; }
 usleep() { waited=$((waited + 1)); }
 start_interfaces() { echo "$interfaces after $((waited / 10)) s"; }
 complain() { echo "$*" | cut -d ' ' -f 1-7; }
@@ -67,12 +68,24 @@ def test_a_node_with_a_new_card_starts_from_its_boot_device(tmp_path: Path, mac:
 
 
 def test_listed_modules_are_loaded_before_a_missing_card_is_reported(tmp_path: Path) -> None:
-    assert _find_interfaces(tmp_path, "ssi.mac=52:54:00:00:00:99")[0] == "listed modules"
+    assert _find_interfaces(tmp_path, "ssi.mac=52:54:00:00:00:99")[0] == "listed modules but netconsole"
 
 
-@pytest.mark.parametrize(("more", "verdict"), [("", "taken"), (",52:54:00:00:00:99", "refused")], ids=["one", "two"])
-def test_one_card_of_two_is_taken_only_if_the_server_answers_on_it(tmp_path: Path, more: str, verdict: str) -> None:
-    then = "interface=eth1; ping() { false; }; if leads_to_the_cluster; then echo taken; else echo refused; fi"
+@pytest.mark.parametrize(
+    ("more", "failures", "verdict"),
+    [
+        ("", 0, "taken"),
+        (_OTHER_CARD, 0, "refused"),
+        (_OTHER_CARD, 3, "taken"),
+        (f"{_OTHER_CARD} ssi.alone", 0, "taken"),
+    ],
+    ids=["one", "two", "two, later", "alone"],
+)
+def test_one_card_of_two_is_not_taken_at_first_unless_the_server_answers_on_it(
+    tmp_path: Path, more: str, failures: int, verdict: str
+) -> None:
+    then = f"failures={failures}; find_interfaces; interface=eth1; ping() {{ false; }}"
+    then += "; if leads_to_the_cluster; then echo taken; else echo refused; fi"
     assert _find_interfaces(tmp_path, f"ssi.server=10.0.0.254 ssi.mac=52:54:00:00:00:02{more}", then)[-1] == verdict
 
 

@@ -63,8 +63,9 @@ def test_a_listed_module_that_no_device_loads_is_loaded_with_its_softdeps(kernel
 
 
 def test_a_listed_module_with_options_does_not_wait_for_a_device(kernel: Modules) -> None:
-    chosen = ChosenDrivers(("r8168",), {"r8168": ("ports=0xca2",)})
-    assert list(module_tables.always_loaded(kernel, chosen, {"r8168": ["pci:v1d2*"]})) == ["r8168"]
+    names = ("r8168", "realtek")  # the second is blacklisted
+    chosen = ChosenDrivers(names, dict.fromkeys(names, ("ports=0xca2",)))
+    assert list(module_tables.always_loaded(kernel, chosen, dict.fromkeys(names, ("pci:v1d2*",)))) == ["r8168"]
 
 
 @pytest.mark.parametrize("alias", ["dmi*:rvn*nVIDIA*:rn*FN68PT*:", "input:b*v*p*e*-e*", "vfio_pci:v*d*sv*"])
