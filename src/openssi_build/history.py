@@ -159,10 +159,7 @@ def add_packages(
     if not paths and not sources:
         raise Error("inv add: expected packages, or --from and a .sources file", hint="inv --help add")
     place = settings.repository.find_place(suite, component)
-    named: dict[str, list[Path]] = {}
-    for path in map(Path, paths):
-        named.setdefault(prebuilt.choose_place(path, settings.repository, suite, component), []).append(path)
-    packages = {chosen: prebuilt.find_packages(files, project.say) for chosen, files in named.items()}
+    packages = prebuilt.find_packages(project, map(Path, paths), suite, component)
     with (
         _open_known_signer(project, allowed=allowed) as signer,
         tempfile.TemporaryDirectory(prefix="ossi-", dir=project.out) as name,
@@ -172,6 +169,8 @@ def add_packages(
             for theirs, files in download_repository(Path(sources), architectures, Path(name), project.say).items():
                 same = f"{place.partition('/')[0]}/{theirs}"
                 chosen = same if same in settings.repository.places and not component else place
+                if chosen != same and not theirs.startswith("$"):  # apt's word for a tree without components
+                    project.say(f"{len(files)} packages of their component {theirs} go to {chosen}")
                 packages[chosen] = packages.get(chosen, []) + files
         snapshot = _make_writer(project, signer, dry_run=dry_run).publish((), others=packages)
     if snapshot.new:

@@ -86,7 +86,10 @@ def test_a_build_of_another_program_is_published_at_once(project: Project, capsy
     assert "tool_1.0-1_amd64.deb" in published(project)
 
 
-def test_a_build_goes_to_the_suite_that_its_changes_name(project: Project) -> None:
+@pytest.mark.parametrize("by_directory", [False, True])
+def test_a_build_goes_to_the_suite_that_its_changes_name(
+    project: Project, by_directory: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
     elsewhere = SmallRepository(project.root / "elsewhere[1]")
     testing = SuiteSettings("trixie-testing", suite="testing")
     for version, distribution in (("1.0", "trixie-testing"), ("1.1", "testing"), ("1.2", "unstable")):
@@ -94,7 +97,10 @@ def test_a_build_goes_to_the_suite_that_its_changes_name(project: Project) -> No
         changes = write_changes(deb.parent, deb)
         changes.write_text(f"Distribution: {distribution}\n{changes.read_text()}")
         ours = replace(project, settings=replace(project.settings, suite=(testing,)))
-        history.add_packages(ours, [str(changes)])
+        history.add_packages(ours, [str(changes.parent if by_directory else changes)])
+        deb.unlink()
+        warned = "Distribution: openssi.toml has no suite unstable: they go to trixie/main" in capsys.readouterr().out
+        assert warned == (distribution == "unstable")
         place = "trixie" if distribution == "unstable" else "trixie-testing"
         index = project.repo / f"dists/{place}/main/binary-amd64/Packages.xz"
         assert f"Version: {version}\n" in lzma.decompress(index.read_bytes()).decode()
@@ -466,6 +472,62 @@ def test_a_repository_in_a_local_directory_is_taken_over_with_its_sources(projec
     assert "tool_1.0_amd64.deb" in published(project)
 
 
+def sign_plain_directory(top: Path, types: str) -> Path:
+    """Sign the indexes in ``top``, and return a .sources file for them."""
+    signer = EphemeralSigner(top.parent / "gpg")
+    release = run.output(["apt-ftparchive", "release", "."], cwd=top, timeout=60)
+    (top / "InRelease").write_bytes(signer.clearsign(release, int(time.time())))
+    (top / "key.gpg").write_bytes(signer.public_keys())
+    sources = top.parent / "theirs.sources"
+    sources.write_text(f"Types: {types}\nURIs: file:{top}\nSuites: ./\nSigned-By: {top}/key.gpg\n")
+    return sources
+
+
+def test_an_entry_of_another_repository_that_lacks_a_field_is_named(tmp_path: Path) -> None:
+    needs("apt-ftparchive", "apt-get")
+    (tmp_path / "top").mkdir()
+    (tmp_path / "top/Packages").write_text("Package: tool\nVersion: 1.0\n")
+    sources = sign_plain_directory(tmp_path / "top", "deb")
+    with pytest.raises(Error, match="their Packages: the entry 'tool' has no Architecture"):
+        foreign_repository.download_repository(sources, ["amd64"], tmp_path / "copy", print)
+
+
+def test_a_takeover_mixes_no_suites_checks_the_signature_and_says_what_it_moves_or_misses(
+    project: Project, capsys: pytest.CaptureFixture[str]
+) -> None:
+    needs("apt-get", "gpg")
+    signer = EphemeralSigner(project.root / "gpg")
+    theirs = SmallRepository(project.root / "theirs", signer, valid_for_days=0, component="non-free")
+    theirs.publish(theirs.deb("tool"))
+    keyring, sources = theirs.base / "keyring.gpg", theirs.base / "theirs.sources"
+    keyring.write_bytes(signer.public_keys())
+    head = f"Types: deb\nURIs: file:{theirs.repo}\nSigned-By: {keyring}\n"
+    for lines, defect in (
+        ("Suites: trixie sid\nComponents: non-free", "Suites: sid trixie: expected one"),
+        ("Suites: trixie\nComponents: non-free\ntrusted: true", "Trusted: apt would not check the signature"),
+        ("Suites: trixie\nComponents: nonfree", "no packages for amd64"),
+    ):
+        sources.write_text(f"{head}{lines}\n")
+        with pytest.raises(Error, match=defect):
+            history.add_packages(project, [], sources=str(sources))
+    with pytest.raises(Error, match=r"theirs: Is a directory \(expected a \.sources file"):
+        history.add_packages(project, [], sources=str(theirs.base))
+    sources.write_text(f"{head}Suites: trixie\nComponents: non-free mian\n")
+    history.add_packages(project, [], sources=str(sources))
+    printed = capsys.readouterr().out
+    assert "Components: no packages in mian\n" in printed
+    assert "1 packages of their component non-free go to trixie/main\n" in printed
+
+
+def test_an_essential_package_of_others_needs_a_reason(project: Project) -> None:
+    deb = project.root / "tool.deb"
+    deb.write_bytes(package_pool.make_deb("Package: tool\nVersion: 1\nArchitecture: all\nessential:\n Yes\n", {}))
+    with pytest.raises(Error, match=r"tool is Essential: every client would install it.*accept of"):
+        history.add_packages(project, [str(deb)])
+    repository = replace(project.settings.repository, accept=("tool: all nodes need it",))
+    assert history.add_packages(replace(project, settings=Settings(repository=repository)), [str(deb)]).new
+
+
 def test_what_another_repository_lists_is_no_option_of_apt(tmp_path: Path) -> None:
     needs("apt-ftparchive", "apt-get")
     top, marker = tmp_path / "top", tmp_path / "marker"
@@ -481,9 +543,7 @@ def test_what_another_repository_lists_is_no_option_of_apt(tmp_path: Path) -> No
         stanza = honest.replace("Package: honest\n", f"Package: {name}\n")
         stanzas.append(stanza.replace("Version: 1.0\n", f"Version: {version}\n"))
     (top / "Sources").write_text("\n\n".join(stanzas) + "\n")
-    (top / "Release").write_bytes(run.output(["apt-ftparchive", "release", "."], cwd=top, timeout=60))
-    sources = tmp_path / "theirs.sources"
-    sources.write_text(f"Types: deb-src\nURIs: file:{top}\nSuites: ./\nTrusted: yes\n")
+    sources = sign_plain_directory(top, "deb-src")
     with pytest.raises(Error, match="apt-get source"):
         foreign_repository.download_repository(sources, ["amd64"], tmp_path / "copy", print)
     assert not marker.exists()
@@ -497,7 +557,8 @@ def test_the_architectures_of_another_repository_lead_to_no_directory(tmp_path: 
     (tmp_path / "Packages").touch()
     (tmp_path / "key.gpg").write_bytes(signer.public_keys())
     sources.write_text(f"Types: deb\nURIs: file:{tmp_path}\nSuites: ./\nSigned-By: {tmp_path}/key.gpg\n")
-    assert foreign_repository.download_repository(sources, ["amd64"], tmp_path / "work", print) == {}
+    with pytest.raises(Error, match="no packages for amd64"):
+        foreign_repository.download_repository(sources, ["amd64"], tmp_path / "work", print)
     assert not victim.exists()
 
 

@@ -28,7 +28,7 @@ from openssi_build.verify.apt_clients import AptClient
 pytestmark = pytest.mark.integration
 # In the message for a package that others read.
 OUR_LIMITS = re.compile(
-    r"by Debian Policy|\(Debian Policy [0-9.]+\)|apt reads at most|is not valid: expected|: expected all or |too many for a file name|obsolete: dpkg reads"
+    r"by Debian Policy|\(Debian Policy [0-9.]+\)|apt reads at most|is not valid: expected|: expected all or |too many for a file name|obsolete: dpkg reads|our limit"
 )
 # dpkg-source does not parse relations; the last test shows that apt reads those that we take.
 LIMITS_OF_SOURCE = re.compile(OUR_LIMITS.pattern + "|Build-[A-Z].* is not a relation that dpkg and apt can parse")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import bz2
 import gzip
 import lzma
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -146,6 +147,30 @@ def test_a_refused_package_leaves_the_repository_as_it_was(tmp_path: Path) -> No
     with pytest.raises(Error, match=r"bad\.deb: control data: Depends: 'libc6 \(>= 2\.36' is not a relation that dpkg"):
         site.publish(bad)
     assert site.publish().number == published.number
+
+
+@pytest.mark.parametrize("field", ["Depends: {}", "Depends: a (>= {})", "Section: {}", "Source: ab ({})"])
+def test_a_word_at_which_apt_aborts_is_refused(field: str) -> None:
+    assert we_parse(control_file(more=field.format("1" * 59_000) + "\n"))
+    assert not we_parse(control_file(more=field.format("1" * 66_000) + "\n"))
+
+
+def test_a_name_that_the_pool_cannot_hold_is_refused_and_the_next_publish_works(tmp_path: Path) -> None:
+    site = SmallRepository(tmp_path)
+    long = tmp_path / "long.deb"
+    long.write_bytes(package_pool.make_deb(control_file("1" * 240), {}))
+    with pytest.raises(Error, match=r"long\.deb: 252 bytes in the pool: too many for a file name"):
+        site.publish(long)
+    (site.repo / "pool/main").mkdir(parents=True)
+    (site.repo / ".incoming").write_text(f'["pool/main/{"n" * 252}"]')  # of a writer that did not refuse it
+    assert site.publish(site.deb("one")).packages == 1
+
+
+def test_a_source_that_lists_a_file_twice_is_refused(tmp_path: Path) -> None:
+    source = SmallRepository(tmp_path).source("one", "1.0-1", ["one"])
+    text = re.sub(rb"(?<=Checksums-Sha256:\n)( .*\n)", rb"\1\1", source.read_bytes())
+    with pytest.raises(Error, match="Checksums-Sha256: a name is repeated"):
+        control.parse_dsc(text, "one.dsc")
 
 
 def versions(site: SmallRepository, architecture: str) -> list[str]:

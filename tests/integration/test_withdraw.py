@@ -275,3 +275,11 @@ def test_a_withdrawal_that_is_interrupted_is_finished_by_the_next_writer(
     assert not list(site.repo.glob("pool/**/tool_*"))
     record = snapshots.read_newest_snapshot(site.repo)
     assert record and [entry.package for entry in record.withdrawn] == ["tool"]
+
+
+def test_a_withdrawn_version_stays_out_in_any_spelling(tmp_path: Path) -> None:
+    site = SmallRepository(tmp_path)
+    site.publish(site.deb("tool", "1.0"))
+    withdraw(site, "tool")
+    with pytest.raises(Error, match=r"tool 1\.0 was withdrawn: has a secret.*\[\[include\]\]"):
+        site.publish(site.deb("tool", "1.0-0"))

@@ -63,6 +63,7 @@ _VALUES: dict[str, tuple[str, ...]] = {
     "Package_Revision": ("3",),
     "MSDOS-Filename": ("a", ""),
     "MD5sum": ("x", ""),
+    "Checksum-FileSize": ("1",),
     "Homepage": ("javascript:alert(1)", "x y"),
 }
 _FIELD_NAMES = (
@@ -85,6 +86,15 @@ _FIELD_NAMES = (
 _FILES = (
     "usr/share/odd/sp ace", "usr/share/odd/ünder", "usr/share/odd/" + "long/" * 60 + "name", "usr/share/odd/" + "n" * 200, "usr/share/odd/new\nline",
     "usr/share/odd/back\\slash", "usr/share/odd/tab\t", "usr/share/odd/,comma", "usr/share/odd/end ", "usr/share/odd/\udcff",
+    "usr/share/odd/" + "n" * 246, "usr/share/odd/" + "n" * 247, "usr/share/odd/" + "long/" * 900 + "name",
+)  # fmt: skip
+_CONFFILES = (
+    "/usr/share/odd/data", "/etc/missing", "usr/share/odd/data", " /usr/share/odd/data", "/usr/share/odd/data ", "", " ", "# note", "/" + "long/" * 220,
+    "remove-on-upgrade /etc/gone", "remove-on-upgrade /usr/share/odd/data", "remove-on-upgrade  /etc/gone", "remove-on-upgrade etc", "other /etc/gone",
+)  # fmt: skip
+_TRIGGERS = (
+    "interest odd", "interest-noawait /usr/share/odd", "  activate-await\tldconfig ", "activate a:b", "# note", "", "interest", "interest a b", "interest a:b",
+    "interest /usr/", "interest /usr//odd", "interest odd_1", "interest .odd", "activate ü", "other odd", "activate odd # note", "# " + "n" * 300,
 )  # fmt: skip
 
 
@@ -94,6 +104,7 @@ class _Draft:
 
     text: str
     content: dict[str, bytes] = field(default_factory=lambda: {"usr/share/odd/data": b"x" * 100})
+    scripts: dict[str, bytes] = field(default_factory=dict)  # the files of control.tar beside control
     suffixes: tuple[str, str] = (".xz", ".xz")
     encoding: str = "utf-8"
     tars: list[Callable[[bytes], bytes]] = field(default_factory=list)  # applied to both tar archives
@@ -170,6 +181,21 @@ def _size(chance: random.Random, draft: _Draft) -> None:
         _set(draft, "Provides", ", ".join(f"odd{number:06}" for number in range(wanted // 11)))
 
 
+def _long_word(chance: random.Random, draft: _Draft) -> None:
+    """Make a name or a version of about the length of a file name, or of a string in apt's cache."""
+    word = "1" * chance.choice((200, 225, 235, 240, 250, 59_000, 66_000))
+    name, value = chance.choice(
+        (("Depends", word), ("Depends", f"a (>= {word})"), ("Provides", f"a (= {word})"), ("Section", word), ("Source", word),
+         ("Source", f"other ({word})"), ("Source", f"other ({word.replace('11', '1 ')})"), ("Version", word))
+    )  # fmt: skip
+    _set(draft, name, value)
+
+
+def _script(chance: random.Random, draft: _Draft) -> None:
+    name, lines = chance.choice((("conffiles", _CONFFILES), ("triggers", _TRIGGERS), ("odd/file", ("x",))))
+    draft.scripts[name] = (chance.choice(lines) + chance.choice(("\n", "\n", "\n", ""))).encode()
+
+
 def _compression(chance: random.Random, draft: _Draft) -> None:
     draft.suffixes = chance.choice(list(PACK)), chance.choice(list(PACK))
 
@@ -188,6 +214,7 @@ def _tar(chance: random.Random, draft: _Draft) -> None:
                 lambda tar: _repack(tar, lambda name: name.removeprefix("./")), lambda tar: _repack(tar, lambda name: f"././{name}"),
                 lambda tar: _repack(tar, str, reverse=True), lambda tar: _repack(tar, str, form=tarfile.PAX_FORMAT),
                 lambda tar: _retype(tar, b"7"), lambda tar: _retype(tar, b"\0"), lambda tar: _retype(tar, b"Z"),
+                lambda tar: tar.replace(b"root", b"toor!", 1).replace(b"toor!\0", b"toor!", 1),
             )
         )
     )  # fmt: skip
@@ -275,6 +302,7 @@ _OF_TEXT: tuple[_Oddity, ...] = (
     _text,
     _latin,
     _size,
+    _long_word,
     _package_name,
 )
 _OF_ARCHIVE: tuple[_Oddity, ...] = (
@@ -287,6 +315,8 @@ _OF_ARCHIVE: tuple[_Oddity, ...] = (
     _archive,
     _end,
     _file,
+    _script,
+    _script,
     _nothing,
 )
 
@@ -302,7 +332,7 @@ def _make_deb(chance: random.Random, name: str) -> tuple[bytes, str]:
     chosen = _choose(chance, chance.choice((_OF_TEXT, _OF_ARCHIVE, (*_OF_TEXT, *_OF_ARCHIVE))))
     for oddity in chosen:
         oddity(chance, draft)
-    tars = [{"control": draft.text.encode(draft.encoding, "replace")}, draft.content]
+    tars = [{"control": draft.text.encode(draft.encoding, "replace"), **draft.scripts}, draft.content]
     members = [("debian-binary", b"2.0\n")]
     for kind, suffix, content in zip(("control", "data"), draft.suffixes, tars, strict=True):
         data = package_pool.make_tar(content)
@@ -322,7 +352,7 @@ def _make_dsc(chance: random.Random, name: str, directory: Path) -> tuple[Path, 
     draft = _Draft(path.read_text())
     head, sums = draft.text.split("Checksums-Sha1:\n")  # the hashes must fit what lies there
     draft.text = head
-    chosen = _choose(chance, (_relation, _value, _field_name, _lines, _latin, _size))
+    chosen = _choose(chance, (_relation, _value, _field_name, _lines, _latin, _size, _long_word))
     for oddity in chosen:
         oddity(chance, draft)
     path.write_bytes(f"{draft.text}Checksums-Sha1:\n{sums}".encode(draft.encoding, "replace"))

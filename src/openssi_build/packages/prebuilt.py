@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import sha256
 from itertools import takewhile
 from pathlib import Path
@@ -16,7 +16,6 @@ from openssi.core.errors import Error
 from openssi_build.project import Project
 from openssi_build.repository import pool
 from openssi_build.repository.formats import control, deb
-from openssi_build.settings import RepositorySettings
 
 PACKAGES = (".deb", ".ddeb", ".udeb", ".dsc")  # Ubuntu calls packages of debug symbols .ddeb
 _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
@@ -24,16 +23,15 @@ _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
 
 def list_included_packages(project: Project) -> dict[str, list[Path]]:
     """Return the packages of the [[include]] tables by SUITE/COMPONENT; Error for a pattern that matches nothing."""
-    repository = project.settings.repository
     paths: dict[str, list[Path]] = {}
     for table in project.settings.include:
         for pattern in table.files:
             matches = sorted(_find_matches(project.root, pattern, project.say))
             if not matches:
                 raise Error(f"openssi.toml: include: key 'files': {pattern!r} matches no file")
-            for path in matches:
-                paths.setdefault(choose_place(path, repository, table.suite, table.component), []).append(path)
-    return {place: find_packages(matches, project.say) for place, matches in paths.items()}
+            for place, packages in find_packages(project, matches, table.suite, table.component).items():
+                paths[place] = list(dict.fromkeys([*paths.get(place, ()), *packages]))
+    return paths
 
 
 def _find_matches(root: Path, pattern: str, say: Callable[[str], None]) -> Iterator[Path]:
@@ -54,56 +52,70 @@ def _find_matches(root: Path, pattern: str, say: Callable[[str], None]) -> Itera
             yield root / match
 
 
-def choose_place(path: Path, repository: RepositorySettings, suite: str, component: str) -> str:
-    """Return the SUITE/COMPONENT that gets the packages of ``path``; Error if there is none.
+def find_packages(project: Project, paths: Iterable[Path], suite: str, component: str) -> dict[str, list[Path]]:
+    """Return the .deb and .dsc files that ``paths`` name, each once, by SUITE/COMPONENT: see _choose_place().
+
+    ``paths`` are packages, .changes files, and directories with all of these below them. A line is printed for each package of Debian's
+    installer that is left out of a directory or a .changes. Raises Error for a path without packages, and for a file that differs from
+    its .changes.
+    """
+    lists: dict[Path, Path | None] = {}  # the .changes of each package that has one
+    for path in paths:
+        packages = _list_packages(path.absolute())
+        if not packages:
+            raise Error(f"{path}: no packages in it", hint=_EXPECTED)
+        for package, changes in packages.items():
+            if package != path.absolute() and package.suffix != ".dsc" and _is_for_installer(package):
+                project.say(f"{package}: left out: a package of Debian's installer")
+            else:
+                lists[package] = changes or lists.get(package)
+    places = {changes: _choose_place(project, changes, suite, component) for changes in dict.fromkeys(lists.values())}
+    chosen: dict[str, list[Path]] = {}
+    for package, changes in lists.items():
+        chosen.setdefault(places[changes], []).append(package)
+    return chosen
+
+
+def _choose_place(project: Project, changes: Path | None, suite: str, component: str) -> str:
+    """Return the SUITE/COMPONENT that gets the packages of ``changes``, or those without any; Error if there is none.
 
     Without ``suite`` it is the one that a .changes names as its Distribution, by codename or suite, else that of builds. The first suite
     has the name of a Debian release, which says nothing: that of builds gets those, too.
     """
-    if not suite and path.suffix == ".changes" and path.is_file():
-        named = re.search(rb"^Distribution:[ \t]*(\S+)", pool.load_file(path)[0], re.MULTILINE | re.IGNORECASE)
-        distribution = named[1].decode("ascii", "replace") if named else ""
-        suites = (known.codename for known in repository.suites[1:] if distribution in (known.codename, known.suite))
-        suite = next(suites, "")
-    return repository.find_place(suite, component)
-
-
-def find_packages(paths: Iterable[Path], say: Callable[[str], None]) -> list[Path]:
-    """Return the .deb and .dsc files that ``paths`` name, each once: packages, .changes files, and directories with all below them.
-
-    ``say`` prints a line for each package of Debian's installer that is left out of a directory or a .changes. Raises Error for a
-    path without packages, and for a file that differs from its .changes.
-    """
-    chosen: dict[Path, None] = {}
-    for path in paths:
-        packages = list(_list_packages(path.absolute()))
-        if not packages:
-            raise Error(f"{path}: no packages in it", hint=_EXPECTED)
-        for package in packages:
-            if package != path.absolute() and package.suffix != ".dsc" and _is_for_installer(package):
-                say(f"{package}: left out: a package of Debian's installer")
-            else:
-                chosen[package] = None
-    return list(chosen)
+    repository = project.settings.repository
+    if suite or changes is None or len(repository.suites) == 1:
+        return repository.find_place(suite, component)
+    named = re.search(rb"^Distribution:[ \t]*([!-~]+)", pool.load_file(changes)[0], re.MULTILINE | re.IGNORECASE)
+    distribution = named[1].decode() if named else ""
+    known = next((known for known in repository.suites if distribution in (known.codename, known.suite)), None)
+    place = repository.find_place(known.codename if known and known != repository.suites[0] else "", component)
+    if distribution and not known:
+        project.say(f"warning: {changes}: Distribution: openssi.toml has no suite {distribution}: they go to {place}")
+    return place
 
 
 def _is_for_installer(path: Path) -> bool:
     archive, _ = pool.load_file(path)
-    text = deb.read_control(archive, deb.find_members(archive, str(path))[0], str(path), whole=False)
+    text = deb.read_control(archive, deb.find_members(archive, str(path))[0], str(path))
     text = text.decode("latin-1").encode()  # whether its encoding is accepted is decided later
     return control.is_for_installer(control.parse_stanza(text, str(path)))
 
 
-def _list_packages(path: Path) -> Sequence[Path]:
+def _list_packages(path: Path) -> dict[Path, Path | None]:
+    """Return the packages that ``path`` is, lists or holds, each with the .changes that lists it."""
     if path.is_dir():
-        return sorted(file for file in path.rglob("*") if file.suffix in PACKAGES and file.is_file())
+        files = sorted(file for file in path.rglob("*") if file.is_file())
+        packages: dict[Path, Path | None] = {file: None for file in files if file.suffix in PACKAGES}
+        for changes in (file for file in files if file.suffix == ".changes"):
+            packages |= _list_packages(changes)
+        return packages
     if not path.exists():
         raise Error(f"{path}: no such file", hint=_EXPECTED)
     if path.suffix == ".changes":
-        return list(_read_changes(path))
+        return dict.fromkeys(_read_changes(path), path)
     if path.suffix not in PACKAGES:
         raise Error(f"{path}: not a package", hint=_EXPECTED)
-    return [path]
+    return {path: None}
 
 
 def _read_changes(path: Path) -> Iterator[Path]:

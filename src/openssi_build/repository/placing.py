@@ -120,8 +120,9 @@ def remove_placed(repository: Path, placed: Sequence[str]) -> None:
     """Undo place_files(), finished or not: remove the files ``placed``, and boot images that no snapshot has."""
     for path in placed:
         target = pool.find_pool_file(repository, path)
-        pool.temporary_path(target).unlink(missing_ok=True)
-        target.unlink(missing_ok=True)
+        for name in (pool.temporary_path(target), target):
+            if os.path.lexists(name):  # a name that could not be made cannot be removed either
+                name.unlink()
     snapshots.remove_unused_images(repository)
     close_journal(repository)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cmp_to_key
 from hashlib import sha256
@@ -47,14 +48,18 @@ class PackagePlan:
 
 def sort_by_version(stanzas: Iterable[bytes]) -> list[bytes]:
     """Return ``stanzas`` of one package, oldest version first."""
-    return sorted(stanzas, key=cmp_to_key(_compare_versions))
+    return sorted(stanzas, key=cmp_to_key(_compare_stanzas))
 
 
-def _compare_versions(one: bytes, other: bytes) -> int:
-    """Compare the versions of two stanzas as dpkg does: negative if ``one`` is older, 0 if they are equal."""
+def compare_versions(one: str, other: str) -> int:
+    """Compare two versions as dpkg does: negative if ``one`` is older, 0 if they are equal."""
     from debian.debian_support import version_compare
 
-    return int(version_compare(*(control.stanza_value(stanza, b"Version").decode() for stanza in (one, other))))
+    return int(version_compare(one, other))
+
+
+def _compare_stanzas(one: bytes, other: bytes) -> int:
+    return compare_versions(*(control.stanza_value(stanza, b"Version").decode() for stanza in (one, other)))
 
 
 def _refuse_equal_versions(ordered: Sequence[bytes], new: Mapping[bytes, IncomingPackage]) -> None:
@@ -64,7 +69,7 @@ def _refuse_equal_versions(ordered: Sequence[bytes], new: Mapping[bytes, Incomin
     """
     for one, other in pairwise(ordered):
         package, published = (new.get(other), one) if other in new else (new.get(one), other)
-        if package and _compare_versions(one, other) == 0:
+        if package and _compare_stanzas(one, other) == 0:
             name, version, architecture = (part.decode() for part in package.identity)
             same = b" ".join(control.stanza_identity(published)).decode()
             raise Error(
@@ -143,6 +148,17 @@ def check_names(packages: Iterable[tuple[bytes, str]], allowed: Sequence[str]) -
             f"{place}: package {name.decode()} is not one of ours: clients would prefer it to Debian's{more}",
             hint="to publish it, add its name to packages of [repository] in openssi.toml",
         )
+
+
+def refuse_essential(packages: Iterable[IncomingPackage], accepted: Collection[str]) -> None:
+    """Raise Error for an essential package of ``packages`` whose name is not ``accepted``."""
+    for package in packages:
+        name = package.identity[0].decode()
+        if re.search(rb"\nEssential:\s*[Yy]", package.stanza) and name not in accepted:
+            raise Error(
+                f"{package.incoming[0].origin}: {name} is Essential: every client would install it with its next upgrade",
+                hint="accept of [repository] in openssi.toml allows it",
+            )
 
 
 def _merge_versions(plan: PackagePlan, old: list[bytes], new: list[IncomingPackage], keep: int) -> list[bytes] | None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi_build.repository.formats import changelog, control, deb
+from openssi_build.repository.formats import changelog, control, control_files, deb
 from openssi_build.repository.index.store import FileNote, note_file
 from openssi_build.repository.workers import map_in_workers
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from openssi_build.settings import RepositorySettings
 
 _MAPPED = 32 << 20  # bigger files are mapped instead of read
+_LONGEST_NAME = 240  # bytes of a file's name: NAME_MAX, less what its temporary names add
 _AT_ONCE = 5000  # packages whose entries are in memory: about 40 MiB
 
 
@@ -160,13 +161,15 @@ def read_deb(
     archive, status = load_file(origin)
     digest = sha256(archive).hexdigest()
     control_span, data_span = deb.find_members(archive, origin)
-    text = deb.read_control(archive, control_span, origin, whole=contents)
+    parsed = deb.read_control_files(archive, control_span, origin) if contents else {}
+    text = parsed[b"control"] if contents else deb.read_control(archive, control_span, origin)
     entry = control.parse_deb_control(text, origin, accepted)
     paths: list[bytes] = []
     changes = b""
     if contents:
         places = changelog.find_places(entry.package)
         paths, texts = deb.read_installed_files(archive, data_span, origin, places)
+        control_files.check_control_files(parsed, paths, origin)
         changes = changelog.format_entry(
             entry.package, entry.version, [texts[place] for place in places if place in texts]
         )
@@ -207,7 +210,7 @@ def read_dsc(origin: str, repository: str, component: str, architectures: Sequen
             raise Error(f"{part}: size or SHA256 differs from {Path(origin).name}")
         incoming.append(IncomingFile(part, f"{directory}/{file.name}", note_file(status, file.sha256)))
         listed.append(file._replace(md5=_md5(data)))
-    stanza = control.format_sources_stanza(entry._replace(files=tuple(listed)), directory)
+    stanza = control.format_sources_stanza(entry._replace(files=tuple(listed)), directory, origin)
     return IncomingPackage((entry.package, entry.version, b"source"), stanza, b"", b"", b"", [], tuple(incoming))
 
 
@@ -261,7 +264,7 @@ def read_incoming_package(
     ``accepted``: see control.parse_deb_control().
     """
     if origin.endswith(".dsc"):
-        return read_dsc(origin, repository, component, architectures)
+        return _check_paths(read_dsc(origin, repository, component, architectures))
     if not origin.endswith((".deb", ".ddeb", ".udeb")):  # the control file tells which of them it is
         raise Error(f"{origin}: expected a .deb or a .dsc")
     package = read_deb(origin, repository, component, accepted=accepted)
@@ -271,6 +274,16 @@ def read_incoming_package(
             f"{origin}: architecture {architecture}: expected all or {', '.join(architectures)}",
             hint=f"add '{architecture}' at the end of 'architectures' of [repository], or of its [[suite]], in openssi.toml",
         )
+    return _check_paths(package)
+
+
+def _check_paths(package: IncomingPackage) -> IncomingPackage:
+    """Return ``package``; Error if one of its files cannot have its path in the pool."""
+    for file in package.incoming:
+        if len(file.path) > _LONGEST_NAME and (size := max(map(len, file.path.split("/")))) > _LONGEST_NAME:
+            raise Error(
+                f"{file.origin}: {size} bytes in the pool: too many for a file name, our limit is {_LONGEST_NAME}"
+            )
     return package
 
 

@@ -24,7 +24,7 @@ class Promotion:
 
     packages: dict[str, list[Path]] = field(default_factory=dict)
     images: dict[str, list[PublishedImages]] = field(default_factory=dict)
-    left_out: list[str] = field(default_factory=list)  # packages of architectures that the suite lacks
+    remarks: list[str] = field(default_factory=list)  # lines about what clients of that suite will not get
 
 
 class _Published(NamedTuple):
@@ -69,32 +69,49 @@ def choose_packages(
             if version.architecture in settings.find_suite(to).architectures:
                 chosen.images.setdefault(settings.find_place(to, component), []).append(version)
             else:
-                chosen.left_out.append(
-                    f"boot images {version.version}: {to} has no architecture {version.architecture}"
+                chosen.remarks.append(
+                    f"left out: boot images {version.version}: {to} has no architecture {version.architecture}"
                 )
     architectures = ("all", "source", *settings.find_suite(to).architectures)
+    taken: dict[bytes, str] = {}  # a version of each name
     for package in chain.from_iterable(published.values()):
         if package.source in sources:
             if package.architecture in architectures:
                 path = control.stanza_files(package.stanza)[0][0]
                 chosen.packages.setdefault(settings.find_place(to, package.component), []).append(repository / path)
+                taken[package.name.encode()] = package.version
             else:
-                chosen.left_out.append(
-                    f"{package.name} {package.version}: {to} has no architecture {package.architecture}"
+                chosen.remarks.append(
+                    f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
                 )
+    chosen.remarks += _warn_of_newer(tables, to, taken)
     return chosen
 
 
+def _warn_of_newer(tables: Mapping[str, IndexTable], suite: str, versions: Mapping[bytes, str]) -> list[str]:
+    """Return a line for each package of ``suite`` that is newer than the one of its name in ``versions``."""
+    lines = set()
+    for _, table in _select_suite(tables, suite):
+        for name, stanzas in table.find(versions).items():
+            newest = control.stanza_value(stanzas[-1], b"Version").decode() if stanzas else ""
+            if newest and plan.compare_versions(newest, versions[name]) > 0:
+                lines.add(f"warning: {suite} has {name.decode()} {newest}: its clients take that, not {versions[name]}")
+    return sorted(lines)
+
+
+def _select_suite(tables: Mapping[str, IndexTable], suite: str) -> Iterable[tuple[str, IndexTable]]:
+    """Yield the tables of the packages and sources of ``suite``, each with its component."""
+    for name, table in tables.items():
+        codename, _, component = name.rpartition("/")[0].partition("/")
+        if codename == suite and has_stanzas(name):
+            yield component, table
+
+
 def _list_published(tables: Mapping[str, IndexTable], suite: str) -> Iterable[_Published]:
-    for table_name, table in tables.items():
-        place, _, _ = table_name.rpartition("/")
-        if place.partition("/")[0] != suite or not has_stanzas(table_name):
-            continue
+    for component, table in _select_suite(tables, suite):
         for stanza in table.items():
             name, version, architecture = (part.decode() for part in control.stanza_identity(stanza))
-            yield _Published(
-                place.partition("/")[2], name, version, architecture, control.stanza_source(stanza), stanza
-            )
+            yield _Published(component, name, version, architecture, control.stanza_source(stanza), stanza)
 
 
 def _find_sources(published: Mapping[str, Sequence[_Published]], pattern: str) -> set[tuple[bytes, bytes]]:

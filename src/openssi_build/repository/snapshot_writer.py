@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import asdict, replace
 from hashlib import sha256
 from itertools import chain
@@ -165,9 +165,7 @@ class SnapshotWriter:
             if not names.isdisjoint(new_names):  # a file is not called by its package
                 return self._plan_packages(new, foreign, [new])
             names |= new_names
-            self._check_names(chain.from_iterable(packages.values()), foreign)
-            for package in chain.from_iterable(packages.values()):
-                withdrawn.refuse_withdrawn(self.withdrawn, package.identity, package.incoming[0].origin)
+            self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
             if len(self.settings.places) > 1:
                 plan.refuse_clashes(edited, packages)
             decided = {
@@ -186,12 +184,16 @@ class SnapshotWriter:
             decided.clear()
         return plans, edited
 
-    def _check_names(self, packages: Iterable[IncomingPackage], foreign: Set[str]) -> None:
-        """Raise Error for a package whose name is not allowed; see plan.check_names() and RepositoryWriter."""
+    def _check_allowed(self, packages: Sequence[IncomingPackage], foreign: Set[str]) -> None:
+        """Raise Error for a package that is withdrawn or not allowed; see plan.check_names() and RepositoryWriter."""
         allowed = (*self.settings.packages, *self.settings.accepted)
         named = [(package.identity[0], package.incoming[0].origin) for package in packages]
         plan.check_names((package for package in named if package[1] in foreign), allowed)
         plan.check_names((package for package in named if package[1] not in foreign), (*allowed, *self.own_names))
+        others = (package for package in packages if package.incoming[0].origin in foreign)
+        plan.refuse_essential(others, self.settings.accepted)
+        for package in packages:
+            withdrawn.refuse_withdrawn(self.withdrawn, package.identity, package.incoming[0].origin)
 
     def _edit(self, plans: Mapping[str, plan.PackagePlan], current: Mapping[str, IndexTable]) -> dict[str, IndexTable]:
         """Return the ``current`` tables with the changes of ``plans``, by SUITE/COMPONENT."""
@@ -228,8 +230,8 @@ class SnapshotWriter:
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages of one suite in another one; see RepositoryWriter.promote()."""
         chosen = promotion.choose_packages(self.repo, self.tables, self.boot, self.settings, names, source, to)
-        for line in chosen.left_out:
-            self.say(f"left out: {line}")
+        for line in chosen.remarks:
+            self.say(line)
         return self.add(chosen.packages, chosen.images, f"promoted from {source}")
 
     def withdraw(self, name: str, version: str, why: str) -> Snapshot:

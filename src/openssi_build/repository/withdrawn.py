@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from openssi.core.errors import Error
-from openssi_build.repository import placing, pool, retired, snapshots
+from openssi_build.repository import placing, plan, pool, retired, snapshots
 from openssi_build.repository.formats import control
 from openssi_build.repository.index import tables
 from openssi_build.repository.index.chunks import IndexTable
@@ -140,10 +140,10 @@ def readmit_files(
 def refuse_withdrawn(withdrawn: Sequence[Withdrawal], identity: tuple[bytes, bytes, bytes], where: str) -> None:
     """Raise Error if the version of the package ``identity`` was withdrawn, for whatever architecture."""
     for entry in withdrawn:
-        if entry[:2] == tuple(part.decode() for part in identity[:2]):
+        if entry.package == identity[0].decode() and plan.compare_versions(entry.version, identity[1].decode()) == 0:
             raise Error(
                 f"{where}: {entry.package} {entry.version} was withdrawn: {entry.why}",
-                hint="publish a new version without that defect",
+                hint="publish a new version without that defect; if [[include]] of openssi.toml names this one, take it out",
             )
 
 

@@ -16,6 +16,9 @@ from openssi_build.upstream.private_apt import copy_linked_sources, explain_fail
 
 _TIMEOUT = 3600
 _AT_ONCE = 1000  # words of a command
+_EXPECTED = "expected a .sources file with URIs, Suites, Components and Signed-By: README.publishing has one"
+_UNSIGNED = ("Trusted", "Allow-Insecure", "Allow-Weak", "Allow-Downgrade-To-Insecure")  # sources.list(5)
+_NEEDED = {"Packages": ("Package", "Version", "Architecture"), "Sources": ("Package", "Version")}
 
 
 def download_repository(
@@ -24,7 +27,7 @@ def download_repository(
     """Download all packages of the deb822 file ``sources`` into ``directory``; return the .deb and .dsc files, sorted, by component.
 
     Of binary packages only those for ``architectures`` are taken, and those for all; ``say`` prints the number of the others.
-    Raises Error with apt's reason.
+    Raises Error with apt's reason, and unless ``sources`` names one suite, whose signature apt checks, and which has packages.
     """
     text = _read_sources(sources)
     places: dict[str, Path] = {}  # the directory of each component; that of a plain directory has no name
@@ -43,7 +46,7 @@ def download_repository(
 
     for architecture in architectures:
         root = _update_lists(directory, text, architecture, sources)
-        packages = list(_read(root, "Packages"))
+        packages = list(_read(root, "Packages", sources))
         known |= _identify(packages)
         download(root, ["download"], (
             (component, f"{package['Package']}:{package['Architecture']}={package['Version']}")
@@ -51,14 +54,18 @@ def download_repository(
             if package["Architecture"] in ("all", architecture)  # a flat repository has those of all architectures
         ))  # fmt: skip
     download(root, ["source", "--download-only", "--only-source"], (
-        (component, f"{package['Package']}={package['Version']}") for component, package in _read(root, "Sources")
+        (component, f"{package['Package']}={package['Version']}") for component, package in _read(root, "Sources", sources)
     ))  # fmt: skip
     for architecture in sorted(_list_architectures(root) - {"all", "source", *architectures}):
         with contextlib.suppress(Error):  # a partial mirror lacks them
-            known |= _identify(_read(_update_lists(directory, text, architecture, sources), "Packages"))
+            known |= _identify(_read(_update_lists(directory, text, architecture, sources), "Packages", sources))
     counts = Counter(architecture for _, _, architecture in known if architecture not in ("all", *architectures))
     for architecture, count in sorted(counts.items()):
         say(f"left out: {count} packages for {architecture}, which is not in 'architectures' in openssi.toml")
+    if not places:
+        raise Error(f"{sources}: no packages for {', '.join(architectures)}", hint="check its Components and Types")
+    if empty := _list_words(text, "Components") - places.keys():
+        say(f"warning: {sources}: Components: no packages in {', '.join(sorted(empty))}")
     return {
         component: sorted(path for path in place.iterdir() if path.suffix in (".deb", ".ddeb", ".dsc"))
         for component, place in places.items()
@@ -69,13 +76,31 @@ def _read_sources(sources: Path) -> str:
     try:
         text = sources.read_text()
     except (OSError, UnicodeDecodeError) as problem:
-        raise Error(f"{sources}: {problem}", hint="expected a .sources file, see sources.list(5)") from None
+        reason = problem.strerror if isinstance(problem, OSError) else "not text"
+        raise Error(f"{sources}: {reason}", hint=_EXPECTED) from None
     if re.search(r"^\s*deb(-src)?\s", text, re.MULTILINE):
         raise Error(
             f"{sources}: one line for each source: expected a .sources file, see sources.list(5)",
             hint="apt modernize-sources of Debian 13 converts it",
         )
+    if len(suites := _list_words(text, "Suites")) > 1:
+        raise Error(
+            f"{sources}: Suites: {' '.join(sorted(suites))}: expected one, since all its packages go to one of ours",
+            hint="take each over by itself, with --suite",
+        )
+    for field in _UNSIGNED:
+        if _list_words(text, field) - {"no"}:
+            raise Error(
+                f"{sources}: {field}: apt would not check the signature",
+                hint="name their key in Signed-By; without any, download the files, and inv add DIRECTORY",
+            )
     return text
+
+
+def _list_words(sources: str, field: str) -> set[str]:
+    """Return the words of ``field`` in the enabled stanzas of the text of a .sources file."""
+    stanzas = Deb822.iter_paragraphs(sources, use_apt_pkg=False)
+    return {word for stanza in stanzas if stanza.get("Enabled") != "no" for word in stanza.get(field, "").split()}
 
 
 def _update_lists(directory: Path, text: str, architecture: str, sources: Path) -> Path:
@@ -102,13 +127,16 @@ def _identify(packages: Iterable[tuple[str, Deb822]]) -> set[tuple[str, str, str
     return {(package["Package"], package["Version"], package["Architecture"]) for _, package in packages}
 
 
-def _read(root: Path, index: str) -> Iterator[tuple[str, Deb822]]:
+def _read(root: Path, index: str, sources: Path) -> Iterator[tuple[str, Deb822]]:
     """Yield the stanzas of all lists of the kind ``index`` that the apt below ``root`` has, each with its component."""
     argv = ["apt-get", "indextargets", "--format", "$(COMPONENT) $(FILENAME)", f"Created-By: {index}"]
     for line in output(argv, env={"APT_CONFIG": str(root / "apt.conf")}, timeout=60).decode().splitlines():
         component, _, name = line.partition(" ")
         argv = ["/usr/lib/apt/apt-helper", "cat-file", name]  # apt may keep a list compressed
         for stanza in Deb822.iter_paragraphs(output(argv, timeout=60), use_apt_pkg=False):
+            for field in _NEEDED[index]:
+                if field not in stanza:
+                    raise Error(f"{sources}: their {index}: the entry {stanza.get('Package', '')!r} has no {field}")
             yield component, stanza
 
 

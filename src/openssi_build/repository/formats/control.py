@@ -38,7 +38,7 @@ _FORMS = {
 _OURS = frozenset((
     b"Filename", b"Size", b"MD5sum", b"SHA1", b"SHA256", b"SHA512", b"Description-md5", b"Directory", b"Files",
     b"Checksums-Md5", b"Checksums-Sha1", b"Checksums-Sha256", b"Checksums-Sha512", b"Package-List",
-    b"Phased-Update-Percentage",
+    b"Phased-Update-Percentage", b"Checksum-FileSize",
 ))  # fmt: skip
 _OURS_OF_SOURCE = (_OURS - {b"Package-List"}) | {b"Source", b"Package"}
 # Fields of which dpkg takes certain values alone, in any spelling of case (lib/dpkg/fields.c).
@@ -68,6 +68,9 @@ _EMPTY_END = re.compile(rb"(?m:^)[^\s:]+[ \t]*:\s*\Z")
 _LARGEST = (1 << 20) - 4096  # bytes of an entry: apt reads stanzas of at most 1 MiB, and ours adds paths and hashes
 _NEWLINE, _END_OF_FILE = b"\n\x1a"  # `in` finds a number faster than bytes
 _LONGEST = 250  # bytes of a name or a version
+_LONGEST_WORD = (
+    60_000  # apt aborts, for all packages, at a name or version that takes more than 65,535 bytes of its cache
+)
 # A path below the repository that is a file of its pool: printable ASCII without spaces, no part empty, "." or "..".
 _POOL_PATH = re.compile(rb"pool(?:/(?!\.{1,2}(?:/|\Z))[!-.0-~]+)+")
 # The lines that format_packages_stanza() and format_sources_stanza() put last: no field before them can imitate them.
@@ -247,7 +250,9 @@ def parse_deb_control(text: bytes, where: str, accepted: Collection[str] = ()) -
     _check_values(fields, where)
     if text[-1:] != b"\n" or (text.rstrip()[-1:] == b":" and _EMPTY_END.search(text)):
         raise Error(f"{where}: control data: the last line is cut off or has no value: dpkg refuses it")
-    _check_size(text, where)
+    if len(text) > _LONGEST_WORD:
+        _check_size(text, where)
+        _check_words(fields, where)
     translation = description = b""
     if b"Description" in fields:
         fields[b"Description"], translation, description = _description(package, fields[b"Description"].strip())
@@ -275,6 +280,7 @@ def _check_values(fields: dict[bytes, bytes], where: str) -> None:
 def check_entry(fields: dict[bytes, bytes], where: str) -> None:
     """Raise Error if dpkg or apt refuses the ``fields`` of an entry of Packages or Sources, whoever has made it."""
     _require_field(fields, b"Version", VERSION, where)
+    _check_words(fields, where)
     if b"Directory" in fields:
         check_relations(fields, where, OF_SOURCE)
     else:
@@ -304,6 +310,16 @@ def is_for_installer(fields: Mapping[bytes, bytes]) -> bool:
 def _check_size(text: bytes, where: str) -> None:
     if len(text) > _LARGEST:
         raise Error(f"{where}: control data: {len(text)} bytes: apt reads at most {_LARGEST}, of any repository")
+
+
+def _check_words(fields: Mapping[bytes, bytes], where: str) -> None:
+    for name, value in fields.items():
+        if len(value) > _LONGEST_WORD:
+            words = [value] if name in (b"Source", b"Section") else re.split(rb"[\s,|]", value)
+            if max(map(len, words)) > _LONGEST_WORD:
+                raise Error(
+                    f"{where}: control data: {name.decode()}: apt reads at most {_LONGEST_WORD} bytes in a word"
+                )
 
 
 def _format_head(fields: dict[bytes, bytes]) -> bytes:
@@ -348,6 +364,7 @@ def parse_dsc(text: bytes, where: str) -> SourceEntry:
         raise Error(f"{where}: control data: Format: empty: dpkg-source refuses it")
     check_relations(fields, where, OF_SOURCE)
     _check_size(text, where)
+    _check_words(fields, where)
     files = []
     for line in fields.get(b"Checksums-Sha256", b"").splitlines():
         if not line.strip():
@@ -360,6 +377,8 @@ def parse_dsc(text: bytes, where: str) -> SourceEntry:
         files.append(SourceFile(match[3].decode(), int(match[2]), match[1].decode()))
     if not files:
         raise Error(f"{where}: control data: Checksums-Sha256: missing")
+    if len({file.name for file in files}) < len(files):
+        raise Error(f"{where}: Checksums-Sha256: a name is repeated: our limit is one line for each file")
     return SourceEntry(package, version, fields, tuple(files))
 
 
@@ -374,14 +393,19 @@ def check_buildinfo(text: bytes, where: str, source: SourceEntry, architecture: 
         raise Error(f"{where}: not of a build of {build}: expected its Source, Version and Architecture")
 
 
-def format_sources_stanza(entry: SourceEntry, directory: str) -> bytes:
-    """Return the stanza of Sources, with its final empty line, of a source whose files, the .dsc first, lie in ``directory``."""
+def format_sources_stanza(entry: SourceEntry, directory: str, where: str) -> bytes:
+    """Return the stanza of Sources, with its final empty line, of a source whose files, the .dsc first, lie in ``directory``.
+
+    Raises Error, which begins with ``where``, if it is too large for apt.
+    """
     lines = [b"Package: " + entry.package + b"\n"]
     lines += [name + b":" + value + b"\n" for name, value in entry.fields.items() if name not in _OURS_OF_SOURCE]
     sums = "".join(f" {file.md5} {file.size} {file.name}\n" for file in entry.files)
     hashes = "".join(f" {file.sha256} {file.size} {file.name}\n" for file in entry.files)
     lines.append(f"Files:\n{sums}Directory: {directory}\nChecksums-Sha256:\n{hashes}\n".encode())
-    return b"".join(lines)
+    stanza = b"".join(lines)
+    _check_size(stanza, where)
+    return stanza
 
 
 def stanza_value(stanza: bytes, name: bytes) -> bytes:

@@ -38,6 +38,7 @@ _GZIP_INPUT = 1 << 16  # bytes at a time: zlib copies what is left after each me
 _HEAD = 1 << 10  # of control.tar at first: the control file comes first in it, and decompressing is most of the work
 _CONTENT_LIMIT = 32 << 20  # of a file that is read: the control file, the changelog
 
+_PARSED = (b"control", b"conffiles", b"triggers")
 _FORMAT = re.compile(rb"2\.[0-9]+\n")
 _OF_CONTROL = (b".xz", b".zst", b".gz", b"")  # dpkg reads data.tar in further forms
 _NAMING = frozenset((b"L", b"K"))  # GNU's long names and link targets: these entries precede the one they describe
@@ -48,7 +49,8 @@ _UNPACKED = _WITHOUT_CONTENT | {
 }  # the types that dpkg knows (lib/dpkg/tarfn.c): those of pax are not among them
 _OCTAL = re.compile(rb" *[0-7]+[ \0]*")
 _END = bytes(512)
-_NAME_LIMIT = 1 << 20
+_PATH_LIMIT = 4000  # bytes: PATH_MAX, with room for the directory into which dpkg unpacks
+_NAME_LIMIT = 246  # bytes: NAME_MAX, less ".dpkg-new"
 _TOP = re.compile(rb"(?:\./|/)+")  # before the names of entries
 
 Archive = bytes | mmap.mmap
@@ -199,8 +201,10 @@ def _parse_octal(field: bytes, where: str) -> int:
 
 
 def _check_header(header: bytes, where: str) -> None:
-    """Raise Error unless ``header``, which lacks ustar's magic, has a tar header's sum."""
-    if _parse_octal(header[148:156], where) != sum(header) - sum(header[148:156]) + 8 * 0x20:
+    """Raise Error unless ``header`` has a tar header's sum."""
+    # The lower half of Adler-32 is the sum plus 1, modulo 65521, which 512 bytes of ASCII do not reach; sum() takes ten times as long.
+    total = (zlib.adler32(header) & 0xFFFF) - 1 if header.isascii() else sum(header)
+    if _parse_octal(header[148:156], where) != total - sum(header[148:156]) + 8 * 0x20:
         raise Error(f"{where}: damaged: not a tar header")
 
 
@@ -252,16 +256,17 @@ def read_tar_entries(
             _require_plain(header, where)
         if not header or not header[0]:  # some archives lack the empty blocks at the end
             return
-        if header[257:262] != b"ustar":
-            _check_header(header, where)
+        _check_header(header, where)
         size = _parse_octal(header[124:136], where)
         kind = header[156:157]
         content = b""
         if kind in _NAMING:
-            if size > _NAME_LIMIT:
-                raise Error(f"{where}: damaged: a name of {size} bytes in a tar header")
+            if size > _PATH_LIMIT:
+                raise Error(f"{where}: a path of {size} bytes in a tar header, and our limit is {_PATH_LIMIT}")
             buffer, at = _refill(source, buffer, at, size, where)
             long = buffer[at : at + size].rstrip(b"\0") if kind == b"L" else long
+            if max(map(len, long.split(b"/"))) > _NAME_LIMIT:
+                raise Error(f"{where}: a file name of more than {_NAME_LIMIT} bytes: dpkg does not unpack it")
             at += size + -size % 512
             continue
         if kind in _WITHOUT_CONTENT:
@@ -287,28 +292,42 @@ def _short_name(header: bytes) -> bytes:
     return name
 
 
-def read_control(archive: Archive, span: Span, where: str, *, whole: bool = True) -> bytes:
-    """Return the control file of a package; ``span`` comes from find_members().
+def read_control(archive: Archive, span: Span, where: str) -> bytes:
+    """Return the control file of a package, and read no further; ``span`` comes from find_members()."""
+    suffix, at, size = span
+    packed = archive[at : at + size]
+    source = decompress_pieces(packed, suffix, where, _HEAD)
+    if text := _usual_control(next(source, b""), source):
+        return text
+    entries = read_tar_entries(decompress_pieces(packed, suffix, where, _HEAD), where, (b"control",))
+    return _require_control(next((content for name, _, content in entries if name == b"control"), b""), where)
 
-    With ``whole`` the member is read to its end, which holds the checksum, and a second control file is an Error: dpkg would install
-    the package under the name in that one. Otherwise it is read only up to the control file.
+
+def read_control_files(archive: Archive, span: Span, where: str) -> dict[bytes, bytes]:
+    """Return those files of control.tar that dpkg parses, by name: control, and conffiles and triggers if it has them.
+
+    The member is read to its end, which holds the checksum. A file that is there twice is an Error: dpkg would read the second.
     """
     suffix, at, size = span
-    if not whole:
-        source = decompress_pieces(archive[at : at + size], suffix, where, _HEAD)
-        if text := _usual_control(next(source, b""), source):
-            return text
-    source = decompress_pieces(archive[at : at + size], suffix, where, _PIECE if whole else _HEAD)
-    entries = read_tar_entries(source, where, (b"control",), plain=whole)
-    # In a directory, too: that may be a link to the top.
-    texts = (content for name, _, content in entries if name.rstrip(b"/").rpartition(b"/")[2] == b"control")
-    text = next(texts, b"")
+    source = decompress_pieces(archive[at : at + size], suffix, where)
+    parsed: dict[bytes, bytes] = {}
+    for name, kind, content in read_tar_entries(source, where, _PARSED, plain=True):
+        if kind == b"5" and name in (b"", b"."):
+            continue
+        # A directory may be a link to the top.
+        if kind == b"5" or b"/" in name or name in parsed or (name in _PARSED and kind not in b"0\0"):
+            shown = name.decode("ascii", "replace")
+            raise Error(f"{where}: control.tar: {shown!r}: our limit is one plain file of each name, in no directory")
+        if name in _PARSED:
+            parsed[name] = content
+    _require_control(parsed.get(b"control", b""), where)
+    _read_out(source)
+    return parsed
+
+
+def _require_control(text: bytes, where: str) -> bytes:
     if not text:
         raise Error(f"{where}: not a Debian package: no control file in control.tar")
-    if whole:
-        if next(texts, None) is not None:
-            raise Error(f"{where}: control.tar: two control files: our limit is one")
-        _read_out(source)
     return text
 
 

@@ -28,7 +28,8 @@ def package(suffix: str, **inside: bytes) -> bytes:
 
 
 def control(archive: bytes, *, whole: bool = True) -> bytes:
-    return deb.read_control(archive, deb.find_members(archive, "t")[0], "t", whole=whole)
+    span = deb.find_members(archive, "t")[0]
+    return deb.read_control_files(archive, span, "t")[b"control"] if whole else deb.read_control(archive, span, "t")
 
 
 @suffixes
