@@ -21,7 +21,7 @@ from support.repositories import SmallRepository, listed_files
 
 from openssi_build.publish.publisher import publish_tree
 from openssi_build.publish.targets.directory import DirectoryTarget
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.settings import SuiteSettings
 
 pytestmark = pytest.mark.integration
@@ -55,10 +55,10 @@ def read_public(top: Path) -> State:
 
 
 def read_package(top: Path, stanza: bytes) -> str:
-    for path, size, digest in control.stanza_files(stanza):
+    for path, size, digest in own_stanzas.stanza_files(stanza):
         content = (top / path).read_bytes()
         assert (len(content), sha256(content).hexdigest()) == (size, digest), path
-    return control.stanza_identity(stanza)[0].decode()
+    return own_stanzas.stanza_identity(stanza)[0].decode()
 
 
 class Site(SmallRepository):
@@ -92,9 +92,9 @@ class Site(SmallRepository):
         )
         stanzas = [stanza.encode() for stanza in text.split("\n\n") if stanza]
         return {
-            control.stanza_identity(stanza)[0].decode()
+            own_stanzas.stanza_identity(stanza)[0].decode()
             for stanza in stanzas
-            if control.stanza_identity(stanza)[1].decode() == version
+            if own_stanzas.stanza_identity(stanza)[1].decode() == version
         }
 
     def upload(self) -> None:

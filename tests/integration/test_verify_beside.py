@@ -22,7 +22,7 @@ from openssi_build.project import Project
 from openssi_build.publish.publisher import OWN, STATE, publish_tree
 from openssi_build.publish.targets.directory import DirectoryTarget
 from openssi_build.repository import web_page
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshots import read_newest_snapshot
 from openssi_build.signing import gpg
 from openssi_build.verify import client_trials, extras, loopback_web, published_tree, verifier
@@ -324,7 +324,7 @@ def test_the_record_of_the_kernel_is_there_and_fits_the_index(project: Project, 
         f"SHA256: {'a' * 64}\n\n"
     ).encode()
     packages = {(meta, "1", "amd64"): stanza}
-    assert control.stanza_files(stanza)
+    assert own_stanzas.stanza_files(stanza)
     assert list(extras.find_kernel_faults({}, project, {})) == []
     assert list(extras.find_kernel_faults({}, project, packages)) == [f"kernels/{name}.toml: gone"]
     held = qualified_kernels.HeldKernel(meta, "trixie", "amd64", "1", meta, "1", {f"{meta}_1_amd64.deb": "a" * 64})

@@ -21,7 +21,7 @@ from openssi.core.errors import Error
 from openssi.core.run import run
 from openssi_build.cache import has_content, is_private
 from openssi_build.project import Project
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.index import tables
 from openssi_build.upstream import apt
 from openssi_build.upstream.debian_packages import DebianPackage, extract_packages, read_debian_package, unpack_packages
@@ -188,7 +188,7 @@ def check_published_kernels(project: Project, repo: Path, names: Sequence[str]) 
     repository = project.settings.repository
     suite = repository.find_suite(repository.build_place.partition("/")[0])
     for stanza in chain.from_iterable(tables.read_suite_items(repo, suite, tables.has_stanzas).values()):
-        package, version, architecture = (part.decode() for part in control.stanza_identity(stanza))
+        package, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
         if architecture != "source" and package in newest and Version(version) > Version(newest[package].version):
             raise Error(
                 f"{package} {version} is published, newer than {newest[package].version}, which the boot images are made for: "

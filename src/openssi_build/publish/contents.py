@@ -25,7 +25,7 @@ from openssi_build.publish.publisher import PublishProgress, read_dropped_files
 from openssi_build.publish.signed_snapshots import SignedSnapshot, open_snapshot, open_trees
 from openssi_build.publish.targets.base import LARGEST_RECORD, Target
 from openssi_build.repository import image_versions, snapshot_records, snapshots, web_page
-from openssi_build.repository.formats import control, release
+from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.image_versions import CURRENT, SUMS
 from openssi_build.repository.index.store import COMPRESSIONS
 from openssi_build.repository.snapshot_records import Snapshot
@@ -390,7 +390,7 @@ class PublishedContents:
     @cached_property
     def extras(self) -> frozenset[str]:
         """The files beside the indexes that `inv build-repo` writes: pages, client files, the list of snapshots."""
-        names = {control.stanza_value(stanza, b"Package").decode() for stanza in self.signed[-1].stanzas}
+        names = {own_stanzas.stanza_value(stanza, b"Package").decode() for stanza in self.signed[-1].stanzas}
         return web_page.EXTRAS | web_page.divide_packages(names).keys()
 
     @cached_property

@@ -12,7 +12,7 @@ from pathlib import Path
 from openssi.core.compression import decompress_file
 from openssi.core.errors import Error
 from openssi_build.repository import image_versions, snapshot_records
-from openssi_build.repository.formats import control, release
+from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.formats.release import ListedFile
 from openssi_build.repository.image_versions import ListedImages
 from openssi_build.repository.index.tables import STANZAS
@@ -72,7 +72,7 @@ class SignedSnapshot:
         return {
             path: ListedFile(size, digest)
             for stanza in self.stanzas
-            for path, size, digest in control.stanza_files(stanza)
+            for path, size, digest in own_stanzas.stanza_files(stanza)
         }
 
 
@@ -110,6 +110,6 @@ def open_trees(top: Path, number: int, open_release: Callable[[str], SignedText]
 def _check_stanza(stanza: bytes) -> None:
     try:
         stanza.decode()
-        control.stanza_files(stanza)
+        own_stanzas.stanza_files(stanza)
     except ValueError:
         raise Error(f"a stanza without files: {stanza[:60].decode('utf-8', 'replace')!r}") from None

@@ -15,7 +15,7 @@ from openssi_build.packages.buildinfo import describe_other_versions
 from openssi_build.project import Project
 from openssi_build.rebuild.package_comparison import Verdict, describe_difference
 from openssi_build.rebuild.published import ListedVersion, PublishedRepository
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.signing import gpg, signers
 from openssi_build.upstream.debian_packages import parse_package
 
@@ -86,7 +86,7 @@ def _hold_kernels(project: Project, repository: PublishedRepository, recorded: M
             raise Error(f"{repository.name}: no {description.package} of the kernel that the boot images were made for")
         debs = {}
         for stanza in published:
-            path, _, digest = control.stanza_files(stanza)[0]
+            path, _, digest = own_stanzas.stanza_files(stanza)[0]
             debs[Path(path).name] = digest
             deb = project.cache.absolute() / "debs" / digest / Path(path).name
             if not has_content(deb, digest, project.say):
@@ -103,10 +103,10 @@ def _hold_kernels(project: Project, repository: PublishedRepository, recorded: M
 
 def _find_kernel(stanzas: Sequence[bytes], name: str, recorded: Mapping[str, str]) -> tuple[bytes, bytes] | None:
     """Return the stanza of a ``recorded`` image package and that of the metapackage ``name`` that depends on it."""
-    packages = {control.stanza_identity(stanza)[:2]: stanza for stanza in stanzas}
+    packages = {own_stanzas.stanza_identity(stanza)[:2]: stanza for stanza in stanzas}
     for (package, _), stanza in packages.items():
         if package.decode() == name:
-            depends = control.stanza_value(stanza, b"Depends").decode()
+            depends = own_stanzas.stanza_value(stanza, b"Depends").decode()
             for image, version in recorded.items():
                 if f"{image} (= {version})" in depends and (image.encode(), version.encode()) in packages:
                     return packages[image.encode(), version.encode()], stanza

@@ -15,7 +15,7 @@ from openssi_build.packages.source_rebuild import rebuild_source
 from openssi_build.project import Project
 from openssi_build.rebuild.published import PublishedRepository
 from openssi_build.repository import plan
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.upstream.debian_packages import DebianPackage, parse_package, parse_source
 
 
@@ -39,7 +39,7 @@ def compare_packages(
 
     Packages whose source is published are built below ``directory``; the others must be those of Debian's mirror.
     """
-    sources = {control.stanza_identity(stanza)[:2]: stanza for stanza in repository.read_stanzas("source/Sources")}
+    sources = {own_stanzas.stanza_identity(stanza)[:2]: stanza for stanza in repository.read_stanzas("source/Sources")}
     built: dict[bytes, list[_PublishedPackage]] = {}
     for published in _read_newest_packages(project, repository):
         package = published.package
@@ -56,10 +56,10 @@ def compare_packages(
 def _read_newest_packages(project: Project, repository: PublishedRepository) -> Iterator[_PublishedPackage]:
     by_name: dict[bytes, list[bytes]] = {}
     for stanza in repository.read_stanzas(f"binary-{project.architecture}/Packages"):
-        by_name.setdefault(control.stanza_identity(stanza)[0], []).append(stanza)
+        by_name.setdefault(own_stanzas.stanza_identity(stanza)[0], []).append(stanza)
     for _, stanzas in sorted(by_name.items()):
         newest = plan.sort_by_version(stanzas)[-1]
-        yield _PublishedPackage(control.stanza_files(newest)[0][0], parse_package(newest.decode()))
+        yield _PublishedPackage(own_stanzas.stanza_files(newest)[0][0], parse_package(newest.decode()))
 
 
 def _compare_with_debian(project: Project, package: DebianPackage) -> str:
@@ -81,7 +81,7 @@ def _compare_with_rebuild(
     project.say(f"{source.name} {source.version}: building it again")
     try:
         place = files.path_below(directory, source.name)
-        for path, _, digest in control.stanza_files(stanza):
+        for path, _, digest in own_stanzas.stanza_files(stanza):
             repository.fetch_file(path, digest, place / Path(path).name)
         built = {deb.name: deb for deb in rebuild_source(project, source, place)}
     except Error as problem:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi_build.repository import pool
-from openssi_build.repository.index.store import FileNote, read_notes, write_notes
+from openssi_build.repository.file_notes import format_note, note_file, read_note_lines, write_note_lines
 from openssi_build.repository.pool import IncomingPackage
 from openssi_build.settings import RepositorySettings
 
@@ -21,8 +21,8 @@ class NewPackageReader:
         self._settings = settings
         self._path = notes
         self._say = say
-        self._earlier = read_notes(notes)
-        self._notes: dict[str, FileNote] = {}
+        self._earlier = {line.rsplit("\t", 4)[0]: line for line in read_note_lines(notes)}
+        self._notes: dict[str, str] = {}
 
     @property
     def has_new_notes(self) -> bool:
@@ -32,12 +32,12 @@ class NewPackageReader:
     def save_notes(self) -> None:
         """Save the notes on the files that this publish was given, if it was given any; raises OSError."""
         if self._notes:
-            write_notes(self._path, self._notes)
+            write_note_lines(self._path, self._notes.values())
 
     def read_packages(
-        self, new: Mapping[str, Sequence[Path]], published: Mapping[str, Mapping[str, FileNote]]
+        self, new: Mapping[str, Sequence[Path]], published: Mapping[str, Mapping[str, str]]
     ) -> dict[str, list[IncomingPackage]]:
-        """Read the files ``new`` that are not ``published``, both by SUITE/COMPONENT.
+        """Read the files ``new`` that are not ``published``, hashes by path; both are by SUITE/COMPONENT.
 
         Raises Error if some can't be published, after a line for each.
         """
@@ -47,8 +47,9 @@ class NewPackageReader:
             names = self._list_unread(origins, published.get(place, {}))
             packages[place], refused = pool.read_incoming_packages(names, self._top, self._settings.places[place])
             faults += refused
-            dscs_and_debs = (package.incoming[0] for package in packages[place])
-            self._notes |= {file.origin: file.note for file in dscs_and_debs if not file.origin.startswith(self._top)}
+            for file in (package.incoming[0] for package in packages[place]):
+                if not file.origin.startswith(self._top):
+                    self._notes[file.origin] = format_note(file.origin, file.note)
         if len(faults) > 1:
             for fault in faults:
                 self._say(f"refused: {fault}")
@@ -57,27 +58,28 @@ class NewPackageReader:
             raise fault
         return packages
 
-    def _list_unread(self, origins: Sequence[Path], published: Mapping[str, FileNote]) -> list[str]:
+    def _list_unread(self, origins: Sequence[Path], published: Mapping[str, str]) -> list[str]:
         """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
         top = self._top
-        known = {note.sha256 for note in published.values()}
+        known = set(published.values())
         names = []
         for origin in origins:
             name = os.fspath(origin)
-            if not (name.startswith(top) and name[len(top) :] in published):
+            if not name.startswith(top) or "/.." in name:
                 name = os.path.abspath(name)  # noqa: PTH100 - for 10,000 files, making the Path takes longer than stat
             if name.startswith(top) and name[len(top) :] in published:
-                continue  # check_pool() has checked it
-            note = self._earlier.get(name)
-            if not (note and note.sha256 in known and _is_unchanged(name, note)):
+                continue  # PoolFiles.check() has checked it
+            note = self._earlier.get(name, "")
+            digest = note.rpartition("\t")[2]
+            if not (digest in known and _note_now(name, digest) == note):
                 names.append(name)
             elif not name.startswith(top):
                 self._notes[name] = note
         return names
 
 
-def _is_unchanged(name: str, note: FileNote) -> bool:
+def _note_now(name: str, digest: str) -> str:
     try:
-        return note.fits(os.stat(name))  # noqa: PTH116 - making the Path takes longer than stat
+        return format_note(name, note_file(os.stat(name), digest))  # noqa: PTH116 - making the Path takes longer than stat
     except FileNotFoundError:
-        return False
+        return ""

@@ -11,75 +11,75 @@ from pathlib import Path
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.repository import plan, pool, snapshots
-from openssi_build.repository.formats import control
+from openssi_build.repository.file_notes import FileNote, format_note, note_file, read_note_lines, write_note_lines
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
-from openssi_build.repository.index.store import FileNote, note_file
 from openssi_build.repository.index.tables import has_stanzas
 from openssi_build.repository.pool import IncomingFile, IncomingPackage
 
 _JOURNAL = ".incoming"  # lists the pool files of an unfinished publish; it exists also if only boot images are added
 
 
-class PoolNotes(dict[str, FileNote]):
-    """A note on every file that ``tables`` name, by its path.
+class PoolFiles:
+    """The files that ``tables`` name; ``notes`` are those of save_notes(), and spare check() the reading of a file."""
 
-    It is the one in ``known``, which spares reading the file, if that has the listed size and hash; else one without time and
-    inode, so that the file will be read.
-    """
+    def __init__(self, tables: Mapping[str, IndexTable], notes: Path | None = None) -> None:
+        self._notes = set(read_note_lines(notes)) if notes else set()
+        self._by_chunk: dict[str, dict[str, str]] = {}  # suites share most of their chunks
+        self.digests = self.select(tables)  # SHA256 by path
 
-    def __init__(self, tables: Mapping[str, IndexTable], known: Mapping[str, FileNote] | None = None) -> None:
-        known = known or {}
-        self._paths: dict[str, list[str]] = {}  # by the name of a chunk: suites share most of theirs
-        for table in _select_stanzas(tables):
+    def select(self, tables: Mapping[str, IndexTable]) -> dict[str, str]:
+        """Return the SHA256 of the files that ``tables`` name, by path."""
+        digests: dict[str, str] = {}
+        for table in (table for name, table in tables.items() if has_stanzas(name)):
             for chunk in table.chunks:
-                if chunk.name not in self._paths:
-                    listed = control.list_indexed_files(table.read_text(chunk))
-                    self._paths[chunk.name] = [path for path, _, _ in listed]
-                    for path, size, digest in listed:
-                        note = known.get(path)
-                        if not note or note.sha256 != digest or note.size != size:
-                            note = FileNote(size, 0, 0, digest)
-                        self[path] = note
+                if chunk.name not in self._by_chunk:
+                    self._by_chunk[chunk.name] = own_stanzas.list_indexed_files(table.read_text(chunk))
+                digests |= self._by_chunk[chunk.name]
+        return digests
 
-    def select(self, tables: Mapping[str, IndexTable]) -> dict[str, FileNote]:
-        """Return the notes on the files that ``tables`` name, which are among those that these notes were made of."""
-        chunks = (chunk for table in _select_stanzas(tables) for chunk in table.chunks)
-        return {path: self[path] for chunk in chunks for path in self._paths[chunk.name]}
+    def check(self, repository: Path) -> bool:
+        """Look at each file in the pool, and hash those that have no note that fits; return True if there was one.
 
+        Raises Error naming a file that is missing or is not the one that was published.
+        """
+        top = f"{repository}/"
+        known, self._notes = self._notes, set()
+        renewed = False
+        for path, digest in self.digests.items():
+            try:
+                status = os.stat(top + path)  # noqa: PTH116 - for 10,000 files, making the Path takes longer than stat
+            except FileNotFoundError:
+                raise Error(f"{top}{path}: published, but missing", hint="put the file back") from None
+            line = format_note(path, (status.st_size, status.st_mtime_ns, status.st_ino, digest))
+            if line not in known:
+                archive, status = pool.load_file(top + path)
+                if sha256(archive).hexdigest() != digest:
+                    raise Error(
+                        f"{top}{path}: not the file that was published: SHA256 differs", hint="put the file back"
+                    )
+                line, renewed = format_note(path, note_file(status, digest)), True
+            self._notes.add(line)
+        return renewed
 
-def _select_stanzas(tables: Mapping[str, IndexTable]) -> list[IndexTable]:
-    return [table for name, table in tables.items() if has_stanzas(name)]
+    def add(self, path: str, note: FileNote) -> None:
+        """Take in a file that is about to be published."""
+        self.digests[path] = note.sha256
+        self._notes.add(format_note(path, note))
 
-
-def check_pool(repository: Path, notes: dict[str, FileNote]) -> bool:
-    """Compare the pool with ``notes`` and hash each file that looks changed; return True if a note was renewed.
-
-    Raises Error naming a file that is missing or is not the one that was published.
-    """
-    top = f"{repository}/"
-    renewed = {}
-    for path, note in notes.items():
-        try:
-            status = os.stat(top + path)  # noqa: PTH116 - for 10,000 files, making the Path takes longer than stat
-        except FileNotFoundError:
-            raise Error(f"{top}{path}: published, but missing", hint="put the file back") from None
-        if not note.fits(status):
-            archive, status = pool.load_file(Path(top + path))
-            if sha256(archive).hexdigest() != note.sha256:
-                raise Error(f"{top}{path}: not the file that was published: SHA256 differs", hint="put the file back")
-            renewed[path] = note_file(status, note.sha256)
-    notes |= renewed
-    return bool(renewed)
+    def save_notes(self, path: Path) -> None:
+        """Write the notes to ``path``; raises OSError."""
+        write_note_lines(path, self._notes)
 
 
 def place_files(
     repository: Path,
     added: Iterable[IncomingPackage],
-    notes: dict[str, FileNote],
+    known: PoolFiles,
     boot: Sequence[tuple[str, PublishedImages]],
 ) -> list[str]:
-    """Copy the files of ``added`` into the pool, note them, and return the new paths; also place the images ``boot``
+    """Copy the files of ``added`` into the pool, add them to ``known``, and return the new paths; also place the images ``boot``
     in their directories.
 
     Raises Error, with nothing copied, when a file of that name has other content.
@@ -89,9 +89,9 @@ def place_files(
         for file in package.incoming:
             target = pool.find_pool_file(repository, file.path)
             if file.origin == str(target):
-                notes[file.path] = file.note
+                known.add(file.path, file.note)
             elif target.exists():
-                notes[file.path] = _note_equal_file(file, target)
+                known.add(file.path, _note_equal_file(file, target))
             else:
                 incoming.append(file)
     placed = [file.path for file in incoming]
@@ -99,7 +99,7 @@ def place_files(
         files.write_file(repository / _JOURNAL, json.dumps(placed))
     try:
         for file in incoming:
-            notes[file.path] = pool.copy_into_pool(repository, file)
+            known.add(file.path, pool.copy_into_pool(repository, file))
         for directory, images in boot:
             images.place(repository / directory)
     except BaseException:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi_build.repository import pool
-from openssi_build.repository.formats import control, deb
+from openssi_build.repository.formats import deb, own_stanzas
 from openssi_build.repository.index import tables
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.tables import has_stanzas
@@ -59,7 +59,7 @@ def compare_versions(one: str, other: str) -> int:
 
 
 def _compare_stanzas(one: bytes, other: bytes) -> int:
-    return compare_versions(*(control.stanza_value(stanza, b"Version").decode() for stanza in (one, other)))
+    return compare_versions(*(own_stanzas.stanza_value(stanza, b"Version").decode() for stanza in (one, other)))
 
 
 def _refuse_equal_versions(ordered: Sequence[bytes], new: Mapping[bytes, IncomingPackage]) -> None:
@@ -71,7 +71,7 @@ def _refuse_equal_versions(ordered: Sequence[bytes], new: Mapping[bytes, Incomin
         package, published = (new.get(other), one) if other in new else (new.get(one), other)
         if package and _compare_stanzas(one, other) == 0:
             name, version, architecture = (part.decode() for part in package.identity)
-            same = b" ".join(control.stanza_identity(published)).decode()
+            same = b" ".join(own_stanzas.stanza_identity(published)).decode()
             raise Error(
                 f"{package.incoming[0].origin}: {name} {version} {architecture}: clients take it for {same}, which has other content",
                 hint=OTHER_BYTES,
@@ -120,7 +120,7 @@ def plan_removal(
     published = {table: items.find(names) for table, items in current.items() if table.startswith("packages-")}
     for table, stanzas_by_name in (published | {"sources": current["sources"].find(names)}).items():
         for name, stanzas in stanzas_by_name.items():
-            kept = [stanza for stanza in stanzas if control.stanza_identity(stanza) not in identities]
+            kept = [stanza for stanza in stanzas if own_stanzas.stanza_identity(stanza) not in identities]
             if kept != stanzas:
                 plan.changes.setdefault(table, {})[name] = kept
                 plan.dropped += [stanza for stanza in stanzas if stanza not in kept]
@@ -163,7 +163,7 @@ def refuse_essential(packages: Iterable[IncomingPackage], accepted: Collection[s
 
 def _merge_versions(plan: PackagePlan, old: list[bytes], new: list[IncomingPackage], keep: int) -> list[bytes] | None:
     """Return the new stanzas of one package name, oldest version first, or None when nothing changes."""
-    known = {control.stanza_identity(stanza): stanza for stanza in old}
+    known = {own_stanzas.stanza_identity(stanza): stanza for stanza in old}
     new_by_stanza: dict[bytes, IncomingPackage] = {}
     for package in new:
         before = known.get(package.identity)
@@ -228,12 +228,12 @@ def _keep_stanzas(
 
 
 def _stanza_hash(stanza: bytes) -> str:
-    return control.stanza_files(stanza)[0][2]
+    return own_stanzas.stanza_files(stanza)[0][2]
 
 
 def _other_bytes(package: IncomingPackage, before: bytes, given: IncomingPackage | None) -> Error:
     name, version, architecture = (part.decode() for part in package.identity)
-    path, _, digest = control.stanza_files(before)[0]
+    path, _, digest = own_stanzas.stanza_files(before)[0]
     place = str(given.incoming[0].origin) if given else f"the published {path}"
     origin = package.incoming[0]
     return Error(
@@ -250,7 +250,7 @@ def refuse_clashes(current: Mapping[str, IndexTable], new: Mapping[str, Sequence
     for name, table in current.items():
         if has_stanzas(name):
             for stanza in (stanza for stanzas in table.find(names).values() for stanza in stanzas):
-                known[control.stanza_identity(stanza)] = name.rpartition("/")[0], _stanza_hash(stanza)
+                known[own_stanzas.stanza_identity(stanza)] = name.rpartition("/")[0], _stanza_hash(stanza)
     for place, packages in new.items():
         for package in packages:
             other, digest = known.setdefault(package.identity, (place, _stanza_hash(package.stanza)))
@@ -283,14 +283,14 @@ def _plan_texts(plan: PackagePlan, published: _Stanzas, current: Mapping[str, In
         new_by_name: dict[bytes, list[bytes]] = {}
         # Sorted, since the architectures of a version may differ in their changelogs: whatever their order, the same one is taken.
         for item in sorted(filter(None, new)):
-            new_by_name.setdefault(control.stanza_value(item, b"Package"), []).append(item)
+            new_by_name.setdefault(own_stanzas.stanza_value(item, b"Package"), []).append(item)
         referred: dict[bytes, set[bytes]] = {name: set() for name in published["packages-all"]}
         for stanzas_table, old in published.items():
             for name, stanzas in (old | plan.changes.get(stanzas_table, {})).items():
-                referred[name].update(control.stanza_value(stanza, link) for stanza in stanzas)
+                referred[name].update(own_stanzas.stanza_value(stanza, link) for stanza in stanzas)
         changes = plan.changes[table] = {}
         for name, old_items in current[table].find(referred).items():
-            items = {control.stanza_value(item, link): item for item in (*new_by_name.get(name, ()), *old_items)}
+            items = {own_stanzas.stanza_value(item, link): item for item in (*new_by_name.get(name, ()), *old_items)}
             kept = [items[value] for value in sorted(items) if value in referred[name]]
             if kept != old_items:
                 changes[name] = kept
@@ -310,7 +310,7 @@ def _plan_contents(repository: Path, plan: PackagePlan, current: dict[str, Index
         _note_paths(new, architecture, package.paths, contents_location(package.section, name))
     added_stanzas = {package.stanza for package in plan.added}
     for stanza in plan.dropped:
-        name, _, architecture = control.stanza_identity(stanza)
+        name, _, architecture = own_stanzas.stanza_identity(stanza)
         if architecture == b"source":
             continue
         paths, place = _read_contents(repository, stanza, current)
@@ -348,10 +348,12 @@ def _read_contents(repository: Path, stanza: bytes, current: Mapping[str, IndexT
 
     Where the file is gone, since the package was withdrawn, they are those that Contents has for all its versions.
     """
-    place = contents_location(control.stanza_value(stanza, b"Section"), control.stanza_value(stanza, b"Package"))
-    path, _, digest = control.stanza_files(stanza)[0]
+    place = contents_location(
+        own_stanzas.stanza_value(stanza, b"Section"), own_stanzas.stanza_value(stanza, b"Package")
+    )
+    path, _, digest = own_stanzas.stanza_files(stanza)[0]
     if not (repository / path).exists():
-        contents = current[f"contents-{control.stanza_identity(stanza)[2].decode()}"]
+        contents = current[f"contents-{own_stanzas.stanza_identity(stanza)[2].decode()}"]
         return [contents.form.key(line) for line in contents.items() if place in tables.parse_locations(line)], place
     archive, _ = pool.load_file(repository / path)
     if sha256(archive).hexdigest() != digest:

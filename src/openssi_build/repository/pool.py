@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi_build.repository.formats import changelog, control, control_files, deb
-from openssi_build.repository.index.store import FileNote, note_file
+from openssi_build.repository.file_notes import FileNote, note_file
+from openssi_build.repository.formats import changelog, control, control_files, deb, own_stanzas
 from openssi_build.repository.workers import map_in_workers
 
 if TYPE_CHECKING:
@@ -58,9 +58,9 @@ def split_by_name(new: Mapping[str, Sequence[Path]]) -> Sequence[Mapping[str, Se
 
     Files called NAME_… are in one part for each NAME, and the parts have the order of the indexes.
     """
-    counts = Counter(_file_key(path) for paths in new.values() for path in paths)
-    if counts.total() <= 2 * _AT_ONCE:  # adding to tables takes longer than building them
+    if sum(map(len, new.values())) <= 2 * _AT_ONCE:  # adding to tables takes longer than building them
         return [new]
+    counts = Counter(_file_key(path) for paths in new.values() for path in paths)
     parts: list[dict[str, list[Path]]] = []
     numbers: dict[str, int] = {}
     room = 0
@@ -92,8 +92,8 @@ def without_garbage_collection() -> Iterator[None]:
             gc.enable()
 
 
-def _open_file(path: str | Path) -> int:
-    """Return a descriptor of the regular file ``path``; Error for anything else.
+def _open_file(path: str | Path) -> tuple[int, os.stat_result]:
+    """Return a descriptor and the stat() of the regular file ``path``; Error for anything else.
 
     A link that came with the packages of others could lead to any file of this machine, and that would be published.
     """
@@ -102,17 +102,17 @@ def _open_file(path: str | Path) -> int:
     except OSError as problem:
         defect = "a symbolic link: expected a regular file" if problem.errno == errno.ELOOP else problem.strerror
         raise Error(f"{path}: {defect}") from None
-    if stat.S_ISREG(os.fstat(fd).st_mode):
-        return fd
+    status = os.fstat(fd)
+    if stat.S_ISREG(status.st_mode):
+        return fd, status
     os.close(fd)
     raise Error(f"{path}: expected a regular file")
 
 
 def load_file(path: str | Path) -> tuple[bytes | mmap.mmap, os.stat_result]:
     """Return the bytes of the regular file ``path`` (mapped if large) and its stat(); Error when it cannot be read, or is a link."""
-    fd = _open_file(path)
+    fd, status = _open_file(path)
     try:
-        status = os.fstat(fd)
         if status.st_size > _MAPPED:
             return mmap.mmap(fd, 0, access=mmap.ACCESS_READ), status
         data = os.read(fd, status.st_size + 1)
@@ -138,14 +138,14 @@ def _in_pool(origin: str, repository: str) -> str:
     if not origin.startswith(f"{repository}pool/"):
         return ""
     path = origin[len(repository) :]
-    if not control.is_pool_path(path):
+    if not own_stanzas.is_pool_path(path):
         raise Error(f"{origin!r}: expected a name of printable ASCII without spaces")
     return path
 
 
 def find_pool_file(repository: Path, path: str) -> Path:
     """Return the file ``path`` of the pool; Error when the path could lead out of the pool."""
-    if not control.is_pool_path(path):
+    if not own_stanzas.is_pool_path(path):
         raise Error(f"{repository}: {path!r}: expected a path below pool/")
     return files.path_below(repository, path)
 
@@ -317,7 +317,7 @@ def copy_into_pool(repository: Path, file: IncomingFile) -> FileNote:
     new = temporary_path(target)
     try:
         new.unlink(missing_ok=True)
-        with os.fdopen(_open_file(file.origin), "rb") as source, new.open("xb") as copy:
+        with os.fdopen(_open_file(file.origin)[0], "rb") as source, new.open("xb") as copy:
             shutil.copyfileobj(source, copy, 1 << 20)
             copy.flush()
             os.fchmod(copy.fileno(), 0o644)

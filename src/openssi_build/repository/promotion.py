@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from openssi.core.errors import Error
 from openssi_build.repository import image_versions, plan
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.image_versions import CURRENT, SUMS, ListedImages, PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.tables import has_stanzas
@@ -77,7 +77,7 @@ def choose_packages(
     for package in chain.from_iterable(published.values()):
         if package.source in sources:
             if package.architecture in architectures:
-                path = control.stanza_files(package.stanza)[0][0]
+                path = own_stanzas.stanza_files(package.stanza)[0][0]
                 chosen.packages.setdefault(settings.find_place(to, package.component), []).append(repository / path)
                 taken[package.name.encode()] = package.version
             else:
@@ -93,7 +93,7 @@ def _warn_of_newer(tables: Mapping[str, IndexTable], suite: str, versions: Mappi
     lines = set()
     for _, table in _select_suite(tables, suite):
         for name, stanzas in table.find(versions).items():
-            newest = control.stanza_value(stanzas[-1], b"Version").decode() if stanzas else ""
+            newest = own_stanzas.stanza_value(stanzas[-1], b"Version").decode() if stanzas else ""
             if newest and plan.compare_versions(newest, versions[name]) > 0:
                 lines.add(f"warning: {suite} has {name.decode()} {newest}: its clients take that, not {versions[name]}")
     return sorted(lines)
@@ -110,8 +110,8 @@ def _select_suite(tables: Mapping[str, IndexTable], suite: str) -> Iterable[tupl
 def _list_published(tables: Mapping[str, IndexTable], suite: str) -> Iterable[_Published]:
     for component, table in _select_suite(tables, suite):
         for stanza in table.items():
-            name, version, architecture = (part.decode() for part in control.stanza_identity(stanza))
-            yield _Published(component, name, version, architecture, control.stanza_source(stanza), stanza)
+            name, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
+            yield _Published(component, name, version, architecture, own_stanzas.stanza_source(stanza), stanza)
 
 
 def _find_sources(published: Mapping[str, Sequence[_Published]], pattern: str) -> set[tuple[bytes, bytes]]:

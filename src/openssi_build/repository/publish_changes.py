@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Set
 
 from openssi_build.repository import image_versions
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.tables import has_stanzas
 from openssi_build.repository.plan import PackagePlan
@@ -16,8 +16,8 @@ from openssi_build.settings import RepositorySettings
 
 def _stanza_change(stanza: bytes, kept: Collection[str] = (), place: str = "") -> PackageChange:
     """Return the record of adding or dropping ``stanza`` in ``place``, without its files in ``kept``, which stay."""
-    package, version, architecture = (part.decode() for part in control.stanza_identity(stanza))
-    paths = tuple(path for path, _, _ in control.stanza_files(stanza) if path not in kept)
+    package, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
+    paths = tuple(path for path, _, _ in own_stanzas.stanza_files(stanza) if path not in kept)
     return PackageChange(package, version, architecture, paths, place)
 
 
@@ -26,7 +26,7 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 
     ``main`` is the component that the records do not name.
     """
-    kept = {path for stanzas in new.values() for stanza in stanzas for path, _, _ in control.stanza_files(stanza)}
+    kept = {path for stanzas in new.values() for stanza in stanzas for path, _, _ in own_stanzas.stanza_files(stanza)}
     places = {place: "" if place == main else place for place in {**old, **new}}
     none: Set[bytes] = frozenset()
     return PublishChanges(
@@ -49,14 +49,14 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 
 def list_changes(plans: Mapping[str, PackagePlan], edited: Mapping[str, IndexTable], main: str) -> PublishChanges:
     """Return the changes that ``plans`` make, by SUITE/COMPONENT; files that the ``edited`` tables name are not dropped."""
-    dropped = {control.stanza_identity(stanza)[0] for decided in plans.values() for stanza in decided.dropped}
+    dropped = {own_stanzas.stanza_identity(stanza)[0] for decided in plans.values() for stanza in decided.dropped}
     kept = {
         path
         for name, table in (edited.items() if dropped else ())
         if has_stanzas(name)
         for stanzas in table.find(dropped).values()
         for stanza in stanzas
-        for path, _, _ in control.stanza_files(stanza)
+        for path, _, _ in own_stanzas.stanza_files(stanza)
     }
     places = {place: "" if place == main else place for place in plans}
     return PublishChanges(

@@ -10,7 +10,7 @@ from hashlib import sha256
 from typing import NamedTuple
 
 from openssi.core.errors import Error
-from openssi_build.repository.formats.control import is_pool_path
+from openssi_build.repository.formats.own_stanzas import is_pool_path
 
 DIRECTORY = "snapshots"
 LIST = "snapshots.json"  # their numbers, for HTTP clients, which cannot list directories

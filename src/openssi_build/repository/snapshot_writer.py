@@ -31,7 +31,7 @@ from openssi_build.repository.formats.release import FUTURE_S, ReleaseSigner
 from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index import indexes, tables
 from openssi_build.repository.index.chunks import IndexTable
-from openssi_build.repository.index.store import COMPRESSIONS, ChunkStore, FileNote, read_notes, write_notes
+from openssi_build.repository.index.store import COMPRESSIONS, ChunkStore
 from openssi_build.repository.new_packages import NewPackageReader
 from openssi_build.repository.pool import IncomingPackage
 from openssi_build.repository.snapshot_records import PublishChanges, Snapshot
@@ -81,7 +81,7 @@ class SnapshotWriter:
         self.retired = retired.read_retired_suites(repo, self.before, settings)
         self.identity = self._identity()
         self.reader = NewPackageReader(repo, settings, self.cache / "inputs", say)
-        self.notes, self.tables = self._load_state()
+        self.files, self.tables = self._load_state()
         self.withdrawn = self.before.withdrawn if self.before else ()
         # An interrupted writer may have left them.
         withdrawn.remove_withdrawn_files(self.repo, self.withdrawn, self.tables)
@@ -103,13 +103,12 @@ class SnapshotWriter:
             del settings["suite_tables"]
         return sha256(json.dumps([settings, keys, sorted(self.signer.fingerprints)]).encode()).hexdigest()[:16]
 
-    def _load_state(self) -> tuple[placing.PoolNotes, dict[str, IndexTable]]:
-        """Return the notes on the pool and the tables: from the cache if it is of this state, else from the published tree."""
-        read = tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store)
-        cached = read_notes(self.cache / "pool") if read else {}
-        if read is None:
-            read = tables.read_published_tables(self.repo, self.settings, self.store)
-        return placing.PoolNotes(read, cached), read
+    def _load_state(self) -> tuple[placing.PoolFiles, dict[str, IndexTable]]:
+        """Return the files of the pool and the tables: from the cache if it is of this state, else from the published tree."""
+        if read := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
+            return placing.PoolFiles(read, self.cache / "pool"), read
+        read = tables.read_published_tables(self.repo, self.settings, self.store)
+        return placing.PoolFiles(read), read
 
     def add(
         self,
@@ -120,7 +119,7 @@ class SnapshotWriter:
         foreign: Set[str] = frozenset(),
     ) -> Snapshot:
         """Add files by SUITE/COMPONENT, those of ``foreign`` built elsewhere; see RepositoryWriter.publish()."""
-        renewed = placing.check_pool(self.repo, self.notes)
+        renewed = self.files.check(self.repo)
         image_versions.list_image_sums(self.repo, self.boot)
         plans, edited = self._plan_packages(new, foreign)
         added = [package for decided in plans.values() for package in decided.added]
@@ -157,7 +156,7 @@ class SnapshotWriter:
         """
         plans = {place: plan.PackagePlan() for place in new}
         edited = self.tables
-        published = {place: self._note_place(place) for place, origins in new.items() if origins}
+        published = {place: self.files.select(tables.select_place(edited, place)) for place in new if new[place]}
         names: set[bytes] = set()
         for part in parts or pool.split_by_name(new):
             packages = self.reader.read_packages(part, published)
@@ -220,12 +219,6 @@ class SnapshotWriter:
         if snapshot_records.find_missing_snapshot(snapshots.snapshot_numbers(self.repo), self.before):
             return True
         return self.before.valid_until > 0 and self.date > (self.before.date + self.before.valid_until) // 2
-
-    def _note_place(self, place: str) -> Mapping[str, FileNote]:
-        """Return the notes on the files that a component, SUITE/COMPONENT, names."""
-        if len(self.settings.places) == 1:
-            return self.notes
-        return self.notes.select(tables.select_place(self.tables, place))
 
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages of one suite in another one; see RepositoryWriter.promote()."""
@@ -290,8 +283,8 @@ class SnapshotWriter:
         if old == new and boot == self.boot:
             return self.before
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
-        self.notes = placing.PoolNotes(edited)
-        placing.check_pool(self.repo, self.notes)
+        self.files = placing.PoolFiles(edited)
+        self.files.check(self.repo)
         image_versions.list_image_sums(self.repo, boot)
         changes = publish_changes.compare_stanzas(before, new, self.settings.main_place)
         note = f"{suite} back to {target.number}".strip()
@@ -313,7 +306,7 @@ class SnapshotWriter:
             for line in snapshot_records.format_change_lines(changes):
                 self.say(f"would {line}")
             return self.before
-        placed = placing.place_files(self.repo, added, self.notes, boot.new)
+        placed = placing.place_files(self.repo, added, self.files, boot.new)
         snapshot = None
         try:
             staging = snapshots.stage_snapshot(self.repo)
@@ -336,8 +329,8 @@ class SnapshotWriter:
             raise
         for change in changes.dropped:
             for path in change.paths:
-                self.notes.pop(path, None)
-        retention.expire_snapshots(self.repo, snapshot, self.settings, self.notes)
+                self.files.digests.pop(path, None)
+        retention.expire_snapshots(self.repo, snapshot, self.settings, self.files.digests)
         placing.close_journal(self.repo)
         withdrawn.remove_withdrawn_files(self.repo, self.withdrawn, edited)
         self._save(edited)
@@ -395,7 +388,7 @@ class SnapshotWriter:
     def _save(self, edited: dict[str, IndexTable]) -> None:
         """Save the state for the next publish; if that fails, the next publish rebuilds it."""
         with contextlib.suppress(OSError):
-            write_notes(self.cache / "pool", self.notes)
+            self.files.save_notes(self.cache / "pool")
             self.reader.save_notes()
             tables.save_tables(self.cache / "tables", edited)
             self.store.prune(chunk.name for table in edited.values() for chunk in table.chunks)

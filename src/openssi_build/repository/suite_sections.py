@@ -11,7 +11,7 @@ from typing import NamedTuple
 from openssi.core import files
 from openssi_build import client_files
 from openssi_build.repository import image_versions, plan
-from openssi_build.repository.formats import changelog, control
+from openssi_build.repository.formats import changelog, control, own_stanzas
 from openssi_build.repository.image_versions import CURRENT, SUMS
 from openssi_build.repository.index import tables
 from openssi_build.repository.snapshot_records import Snapshot
@@ -123,7 +123,7 @@ def make_section(
     for table, own in items.items():
         by_name = by_kind[table.rpartition("/")[2].partition("-")[0]]
         for item in own:
-            by_name.setdefault(control.stanza_value(item, b"Package").decode(), []).append(item)
+            by_name.setdefault(own_stanzas.stanza_value(item, b"Package").decode(), []).append(item)
     changelogs = chain.from_iterable(by_kind["changelogs"].values())
     return SuiteSection(
         suite,
@@ -131,7 +131,10 @@ def make_section(
         client_files.render_preferences(settings, suite),
         dict(sorted(by_kind["packages"].items())),
         dict(sorted(by_kind["sources"].items())),
-        {(control.stanza_value(item, b"Package"), control.stanza_value(item, b"Version")): item for item in changelogs},
+        {
+            (own_stanzas.stanza_value(item, b"Package"), own_stanzas.stanza_value(item, b"Version")): item
+            for item in changelogs
+        },
         [
             _read_images(repo, place, version)
             for place, version in sorted(snapshot.current.items())
@@ -147,11 +150,11 @@ def describe_package(name: str, stanzas: Iterable[bytes]) -> ListedPackage:
     ordered = plan.sort_by_version(stanzas)[::-1]
     newest = ordered[0]
     fields = control.parse_stanza(newest, name)
-    of_source = control.stanza_identity(newest)[2] == b"source"
+    of_source = own_stanzas.stanza_identity(newest)[2] == b"source"
     return ListedPackage(
         name,
-        "" if of_source else control.stanza_value(newest, b"Description").decode(),
-        control.stanza_source(newest)[0].decode(),
+        "" if of_source else own_stanzas.stanza_value(newest, b"Description").decode(),
+        own_stanzas.stanza_source(newest)[0].decode(),
         [_describe_file(stanza) for stanza in ordered],
         {
             field: " ".join(fields[field.encode()].decode().split())
@@ -162,8 +165,8 @@ def describe_package(name: str, stanzas: Iterable[bytes]) -> ListedPackage:
 
 
 def _describe_file(stanza: bytes) -> PackageFile:
-    _, version, architecture = (part.decode() for part in control.stanza_identity(stanza))
-    listed = control.stanza_files(stanza)
+    _, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
+    listed = own_stanzas.stanza_files(stanza)
     return PackageFile(version, architecture, format_size(sum(size for _, size, _ in listed)), listed[0][0])
 
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from openssi.core.errors import Error
 from openssi_build.repository import placing, plan, pool, retired, snapshots
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.index import tables
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.pool import IncomingPackage
@@ -29,9 +29,9 @@ def choose_version(
 ) -> ChosenVersion:
     """Return ``version`` of the package ``name``, or the only one if it is empty; Error when there is none, or several."""
     identities = {
-        control.stanza_identity(stanza)
+        own_stanzas.stanza_identity(stanza)
         for stanza in chain.from_iterable(tables.stanzas_by_place(current).values())
-        if control.stanza_value(stanza, b"Package") == name.encode()
+        if own_stanzas.stanza_value(stanza, b"Package") == name.encode()
     }
     dropped = _list_dropped(repository, withdrawn, name)
     published = {identity[1].decode() for identity in identities}
@@ -74,9 +74,9 @@ def _read_source_files(repository: Path, name: str) -> dict[str, dict[str, str]]
                 repository / snapshot.directory, suite, lambda table: table.endswith("/sources")
             )
             for stanza in chain.from_iterable(items.values()):
-                package, version, _ = control.stanza_identity(stanza)
+                package, version, _ = own_stanzas.stanza_identity(stanza)
                 if package == name.encode():
-                    files = {path: digest for path, _, digest in control.stanza_files(stanza)}
+                    files = {path: digest for path, _, digest in own_stanzas.stanza_files(stanza)}
                     listed.setdefault(version.decode(), {}).update(files)
     return listed
 
@@ -149,9 +149,11 @@ def refuse_withdrawn(withdrawn: Sequence[Withdrawal], identity: tuple[bytes, byt
 
 def list_siblings(dropped: Iterable[bytes], current: Mapping[str, IndexTable]) -> list[str]:
     """Return the packages of the ``current`` tables, as NAME=VERSION, that have a source with one of the stanzas ``dropped``."""
-    origins = set(map(control.stanza_source, dropped))
+    origins = set(map(own_stanzas.stanza_source, dropped))
     stanzas = chain.from_iterable(tables.stanzas_by_place(current).values()) if origins else ()
-    same = {control.stanza_identity(stanza)[:2] for stanza in stanzas if control.stanza_source(stanza) in origins}
+    same = {
+        own_stanzas.stanza_identity(stanza)[:2] for stanza in stanzas if own_stanzas.stanza_source(stanza) in origins
+    }
     return [b"=".join(identity).decode() for identity in sorted(same)]
 
 
@@ -159,7 +161,7 @@ def remove_withdrawn_files(repository: Path, withdrawn: Sequence[Withdrawal], cu
     """Remove the files of withdrawn packages, unless a package of the ``current`` tables has the same file."""
     paths = (path for entry in withdrawn for path in entry.paths)
     if left := {path for path in paths if pool.find_pool_file(repository, path).exists()}:
-        for path in left - placing.PoolNotes(current).keys():
+        for path in left - placing.PoolFiles(current).digests.keys():
             pool.find_pool_file(repository, path).unlink()
 
 
@@ -169,5 +171,5 @@ def find_withdrawn(
     """Return the packages of an ``older`` snapshot's tables that were withdrawn since, each with the reason."""
     reasons = {(entry.package.encode(), entry.version.encode()): entry.why for entry in withdrawn}
     stanzas = chain.from_iterable(tables.stanzas_by_place(older).values()) if reasons else ()
-    identities = sorted(set(map(control.stanza_identity, stanzas)))
+    identities = sorted(set(map(own_stanzas.stanza_identity, stanzas)))
     return {identity: reasons[identity[:2]] for identity in identities if identity[:2] in reasons}

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from openssi_build import client_files
 from openssi_build.project import Project
 from openssi_build.repository import plan
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.upstream import apt, chroot
 from openssi_build.upstream.chroot_base import make_chroot_base
 from openssi_build.verify.apt_clients import AptClient, ClientTrial, try_client
@@ -30,12 +30,12 @@ def newest_versions(packages: Stanzas, architecture: str) -> dict[str, bytes]:
 def choose_leaf(stanzas: Mapping[str, bytes]) -> str | None:
     """Return a package without dependencies: a keyring package if there is one, else the smallest; None if there is none."""
     names = [name for name, stanza in stanzas.items() if not _has_dependencies(stanza)]
-    names.sort(key=lambda name: (not name.endswith("-keyring"), int(control.stanza_value(stanzas[name], b"Size"))))
+    names.sort(key=lambda name: (not name.endswith("-keyring"), int(own_stanzas.stanza_value(stanzas[name], b"Size"))))
     return names[0] if names else None
 
 
 def _has_dependencies(stanza: bytes) -> bool:
-    return any(control.stanza_value(stanza, name) for name in (b"Depends", b"Pre-Depends"))
+    return any(own_stanzas.stanza_value(stanza, name) for name in (b"Depends", b"Pre-Depends"))
 
 
 def try_suite(
@@ -53,7 +53,7 @@ def try_suite(
     if leaf is None:
         say(f"Debian {debian_suite}: not tried: every package depends on others")
         return []
-    versions = {name: control.stanza_value(stanza, b"Version").decode() for name, stanza in stanzas.items()}
+    versions = {name: own_stanzas.stanza_value(stanza, b"Version").decode() for name, stanza in stanzas.items()}
     install = _own_packages(project.apt(), versions) if debian else []
     preferences = client_files.render_preferences(repository)
     first = ClientTrial(uri, repository.suite, repository.component, keys, preferences, versions, leaf, install)

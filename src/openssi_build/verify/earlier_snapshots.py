@@ -9,7 +9,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi_build.repository import image_versions, snapshot_records, snapshots
-from openssi_build.repository.formats import control, release
+from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.signing.signed_text import RevokedKeyError, open_signed_text
 from openssi_build.verify import published_images, published_tree
@@ -126,4 +126,4 @@ def _pool_files(tree: PublishedTree, snapshot: Snapshot) -> Iterator[tuple[str, 
         except Error as problem:
             raise Error(f"{place}: {problem}") from None
         for stanza in filter(None, text.strip(b"\n").split(b"\n\n")):
-            yield from ((file, digest) for file, _, digest in control.stanza_files(stanza))
+            yield from ((file, digest) for file, _, digest in own_stanzas.stanza_files(stanza))

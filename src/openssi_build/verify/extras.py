@@ -13,7 +13,7 @@ from openssi_build import client_files
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
 from openssi_build.repository import web_page
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.settings import RepositorySettings
 from openssi_build.signing import keyrings
@@ -98,7 +98,7 @@ def find_kernel_faults(
 ) -> Iterator[str]:
     """Yield the faults in the ``records`` of the boot images' kernels (text by file name), for those that ``packages`` has."""
     digests = {
-        Path(path).name: digest for stanza in packages.values() for path, _, digest in control.stanza_files(stanza)
+        Path(path).name: digest for stanza in packages.values() for path, _, digest in own_stanzas.stanza_files(stanza)
     }
     for name in initrd_images.list_kernel_names(project):
         path = f"kernels/{name}.toml"

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from openssi.core.compression import CODECS, decompress_bytes, decompress_stream
 from openssi.core.errors import Error
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import control, own_stanzas
 from openssi_build.repository.formats.release import ListedFile
 from openssi_build.verify import published_tree
 from openssi_build.verify.published_tree import PublishedTree
@@ -152,7 +152,7 @@ class IndexChecker:
         self.packages[name, version, architecture] = stanza
         _check_entry(stanza, f"{name} {version}")
         for label in STRONG:
-            digest = control.stanza_value(stanza, label.encode()).decode()
+            digest = own_stanzas.stanza_value(stanza, label.encode()).decode()
             if digest:
                 self._name(path, size, HASHES[label], digest)
                 return
@@ -223,7 +223,7 @@ def _listed_text(index: ListedFile) -> str:
 
 
 def _field(stanza: bytes, name: bytes) -> str:
-    value = control.stanza_value(stanza, name).decode("utf-8", "replace")
+    value = own_stanzas.stanza_value(stanza, name).decode("utf-8", "replace")
     if not value:
         raise Error(f"a stanza without {name.decode()}: {stanza[:60].decode('utf-8', 'replace')!r}")
     return value
@@ -242,7 +242,7 @@ def _identities(texts: Iterable[bytes]) -> set[str]:
 def _each_identity(texts: Iterable[bytes]) -> Iterator[str]:
     for text in texts:
         for stanza in filter(None, text.strip(b"\n").split(b"\n\n")):
-            yield f"{control.stanza_value(stanza, b'Package').decode()} {control.stanza_value(stanza, b'Version').decode()}"
+            yield f"{own_stanzas.stanza_value(stanza, b'Package').decode()} {own_stanzas.stanza_value(stanza, b'Version').decode()}"
 
 
 def _architecture(name: str) -> str:

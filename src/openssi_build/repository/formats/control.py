@@ -12,7 +12,13 @@ from hashlib import md5
 from typing import NamedTuple
 
 from openssi.core.errors import Error
-from openssi_build.repository.formats.relations import OF_SOURCE, VERSION, check_relations
+from openssi_build.repository.formats.relations import (
+    OF_SOURCE,
+    USUAL_RELATIONS,
+    USUAL_VERSION,
+    VERSION,
+    check_relations,
+)
 
 _FIELD = re.compile(rb"[!-,.-9;-~][!-9;-~]*")
 # A field with its continuation lines, none of them blank. Without ^, a long line with no colon takes quadratic time.
@@ -71,14 +77,20 @@ _LONGEST = 250  # bytes of a name or a version
 _LONGEST_WORD = (
     60_000  # apt aborts, for all packages, at a name or version that takes more than 65,535 bytes of its cache
 )
-# A path below the repository that is a file of its pool: printable ASCII without spaces, no part empty, "." or "..".
-_POOL_PATH = re.compile(rb"pool(?:/(?!\.{1,2}(?:/|\Z))[!-.0-~]+)+")
-# The lines that format_packages_stanza() and format_sources_stanza() put last: no field before them can imitate them.
-_BINARY_END = re.compile(rb"\nFilename: (\S+)\nSize: ([0-9]{1,15})\nSHA256: ([0-9a-f]{64})\n*\Z")
-_SOURCE_END = re.compile(rb"\nDirectory: (\S+)\nChecksums-Sha256:((?:\n [0-9a-f]{64} [0-9]{1,15} [^/\s]+)+)\n*\Z")
-# The same for all stanzas of a text, with _POOL_PATH in it; each match ends where a stanza does.
-_BINARY_ENDS = re.compile(
-    rb"\nFilename: (pool(?:/(?!\.{1,2}[/\n])[!-.0-~]+)+)\nSize: ([0-9]{1,15})\nSHA256: ([0-9a-f]{64})\n\n"
+# A control file as dpkg-gencontrol writes it, with the fields and forms that nearly all packages have: it needs no further check.
+# No group is possessive: Python 3.11.2 does not go back where one fails.
+_USUAL = re.compile(
+    rb"Package: (%(name)s)\n(?:Source: (%(name)s)(?: \([!-~]++(?<=\)))?\n)?Version: (%(version)s)\nArchitecture: ([a-z0-9-]{1,99}+)\n"
+    rb"Maintainer: [^\n]++\n(?:Installed-Size: [0-9]++\n)?(%(relations)s)(?:Section: ([a-z0-9/-]++)(?<!debian-installer)\n)?"
+    rb"(?:Priority: [a-z]++\n)?(?:Multi-Arch: (?:foreign|allowed)\n)?(?:Homepage: [^\n]++\n)?Description: (\S[^\n]*+(?:\n \S[^\n]*+)*)\n"
+    % {
+        b"name": rb"[a-z0-9][a-z0-9.+-]{1,99}+",
+        b"version": USUAL_VERSION,
+        b"relations": b"".join(
+            rb"(?:%s: [^\n]++\n)?" % name
+            for name in b"Pre-Depends Depends Recommends Suggests Conflicts Breaks Replaces Provides".split()
+        ),
+    }
 )
 _SIGNED = b"-----BEGIN PGP SIGNED MESSAGE-----"
 
@@ -232,6 +244,25 @@ def parse_deb_control(text: bytes, where: str, accepted: Collection[str] = ()) -
     The packages ``accepted`` may break Debian Policy in their name, that of their source, their section and their encoding, which
     is then taken for Latin-1.
     """
+    return parse_usual_control(text) or parse_any_control(text, where, accepted)
+
+
+def parse_usual_control(text: bytes) -> BinaryEntry | None:
+    """Return what parse_any_control() does, in a third of the time; None unless ``text`` is in ASCII and of the usual form."""
+    plain = len(text) <= _LONGEST_WORD and text.isascii() and 0 not in text and _END_OF_FILE not in text
+    usual = plain and _USUAL.fullmatch(text)
+    if not usual:
+        return None
+    package, source, version, architecture, relations, section, value = usual.groups(b"")
+    if not USUAL_RELATIONS.fullmatch(relations):
+        return None
+    field, translation, description = _description(package, value.rstrip())
+    head = b"%s%s\n" % (text[: usual.start(7) - 1], field)
+    return BinaryEntry(package, version, architecture, source or package, section, head, translation, description)
+
+
+def parse_any_control(text: bytes, where: str, accepted: Collection[str] = ()) -> BinaryEntry:
+    """Parse a control file field by field; see parse_deb_control()."""
     if accepted and not text.isascii():
         text = _to_utf8(text, accepted)
     fields = parse_stanza(text, where, _ACCEPT)
@@ -406,67 +437,3 @@ def format_sources_stanza(entry: SourceEntry, directory: str, where: str) -> byt
     stanza = b"".join(lines)
     _check_size(stanza, where)
     return stanza
-
-
-def stanza_value(stanza: bytes, name: bytes) -> bytes:
-    """Return the first line of field ``name`` in a stanza of our own making, empty if it has none."""
-    head = name + b":"
-    if stanza.startswith(head):
-        start = 0
-    else:
-        start = stanza.find(b"\n" + head) + 1
-        if not start:
-            return b""
-    start += len(head)
-    end = stanza.find(b"\n", start)
-    return stanza[start : end if end >= 0 else None].strip()
-
-
-def _is_source(stanza: bytes) -> bool:
-    return stanza.rfind(b"\nDirectory: ") > stanza.rfind(b"\nFilename: ")
-
-
-def stanza_identity(stanza: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return package, version and architecture (``source`` for a source package) of a stanza of our own making."""
-    architecture = b"source" if _is_source(stanza) else stanza_value(stanza, b"Architecture")
-    return stanza_value(stanza, b"Package"), stanza_value(stanza, b"Version"), architecture
-
-
-def stanza_source(stanza: bytes) -> tuple[bytes, bytes]:
-    """Return name and version of the source package that a stanza of our own making is from, or is."""
-    name, _, version = stanza_value(stanza, b"Source").partition(b"(")
-    return (
-        name.strip() or stanza_value(stanza, b"Package"),
-        version.rstrip(b") ") or stanza_value(stanza, b"Version"),
-    )
-
-
-def stanza_files(stanza: bytes) -> list[tuple[str, int, str]]:
-    """Return ``(path, size, sha256)`` of every file of a stanza of our own making, the .dsc first.
-
-    Only the last lines are read, which we have written; the fields of the package itself come before them. Raises Error
-    when the stanza does not end with such lines, or a path is not one of the pool.
-    """
-    listed = []
-    if end := _BINARY_END.search(stanza, stanza.rfind(b"\nFilename: ")):
-        listed = [(end[1], end[2], end[3])]
-    elif end := _SOURCE_END.search(stanza, stanza.rfind(b"\nDirectory: ")):
-        lines = (line.split(b" ") for line in end[2].split(b"\n ")[1:])
-        listed = [(end[1] + b"/" + name, size, digest) for digest, size, name in lines]
-    if not listed or not all(_POOL_PATH.fullmatch(path) for path, _, _ in listed):
-        name = stanza[:80].partition(b"\n")[0].decode("utf-8", "replace")
-        raise Error(f"index of the repository: {name}: expected its files in the pool in the last lines of the stanza")
-    return [(path.decode(), int(size), digest.decode()) for path, size, digest in listed]
-
-
-def list_indexed_files(text: bytes) -> list[tuple[str, int, str]]:
-    """Return what stanza_files() does for every stanza of ``text``, an index of our own making, in a third of the time."""
-    listed = _BINARY_ENDS.findall(text)
-    if len(listed) == text.count(b"\n\n"):
-        return [(path.decode(), int(size), digest.decode()) for path, size, digest in listed]
-    return [file for stanza in text.split(b"\n\n") if stanza for file in stanza_files(stanza)]
-
-
-def is_pool_path(path: str) -> bool:
-    """Return True if ``path`` is that of a file below ``pool/``."""
-    return _POOL_PATH.fullmatch(path.encode("utf-8", "surrogateescape")) is not None

@@ -24,11 +24,12 @@ _REFERENCE = (
 _BUILD_REFERENCE = _REFERENCE + rb"(?:%s\[[\sa-z0-9!-]{1,999}\])?(?:%s<[\sa-z0-9.!+-]{1,99}>){0,9}" % (_BLANK, _BLANK)
 
 
-def _list_of(separators: bytes, reference: bytes = _REFERENCE) -> re.Pattern[bytes]:
+def _list_of(separators: bytes, reference: bytes = _REFERENCE) -> bytes:
     reference = _BLANK + reference + _BLANK
-    return re.compile(rb"%s(?:[%s]%s)*" % (reference, separators, reference))
+    return rb"%s(?:[%s]%s)*" % (reference, separators, reference)
 
 
+# Patterns that are compiled when they are needed: that takes longer than a publish uses them.
 _ALL, _ANY = _list_of(b","), _list_of(b",|")
 _ALL_OF_BUILD, _ANY_OF_BUILD = _list_of(b",", _BUILD_REFERENCE), _list_of(b",|", _BUILD_REFERENCE)
 OF_BINARY = {
@@ -40,10 +41,16 @@ OF_SOURCE = {
     b"Build-Conflicts": _ALL_OF_BUILD, b"Build-Conflicts-Indep": _ALL_OF_BUILD, b"Build-Conflicts-Arch": _ALL_OF_BUILD,
 }  # fmt: skip
 
+# As dpkg-gencontrol writes a version, and whole lines of relation fields: a part of what VERSION and OF_BINARY allow.
+USUAL_VERSION = rb"(?:[0-9]{1,9}:)?[0-9][0-9A-Za-z.+~-]{0,99}+(?<!-)"
+_USUAL_REFERENCE = rb"[a-z0-9][a-z0-9.+-]*+(?::any)?(?: \((?:<<|<=|=|>=|>>) %s\))?" % USUAL_VERSION
+USUAL_RELATIONS = re.compile(
+    rb"(?:(?:Pre-Depends|Depends|Recommends|Suggests|(?:Conflicts|Breaks|Replaces|Provides)(?![^\n|]*+\|))"
+    rb": (?:%s(?:(?:,| \|) (?!\n)|(?=\n)))+\n)*" % _USUAL_REFERENCE
+)
 
-def check_relations(
-    fields: MutableMapping[bytes, bytes], where: str, forms: Mapping[bytes, re.Pattern[bytes]] = OF_BINARY
-) -> None:
+
+def check_relations(fields: MutableMapping[bytes, bytes], where: str, forms: Mapping[bytes, bytes] = OF_BINARY) -> None:
     """Raise Error, which begins with ``where``, naming the first relation field that some dpkg or apt cannot parse.
 
     ``forms`` are OF_BINARY or OF_SOURCE: the relation fields and their forms.
@@ -52,7 +59,7 @@ def check_relations(
     """
     for name in forms.keys() & fields.keys():
         value = fields[name]
-        if forms[name].fullmatch(value):
+        if re.fullmatch(forms[name], value):
             continue
         if not value.strip():
             del fields[name]
@@ -60,10 +67,10 @@ def check_relations(
         raise Error(f"{where}: control data: {name.decode()}: {_find_defect(value, forms[name])}")
 
 
-def _find_defect(value: bytes, form: re.Pattern[bytes]) -> str:
+def _find_defect(value: bytes, form: bytes) -> str:
     """Return the part of a relation field that does not fit."""
     for part in value.split(b","):
-        if not form.fullmatch(part):
+        if not re.fullmatch(form, part):
             shown = part.strip()[:60].decode("utf-8", "replace")
             return f"'{shown}' is not a relation that dpkg and apt can parse"
     return "not a list of relations"

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from functools import cache
 from hashlib import sha256
 from pathlib import Path
 
@@ -33,6 +34,7 @@ def write_indexes(
     earlier = tables.read_listed_files(before, settings) if before else {}
     written: dict[tuple[str, ...], tuple[ListedFile, dict[str, ListedFile], Path]] = {}
     indexes: dict[str, ListedFile] = {}
+    shared = cache(store.compressed)  # a table of packages is a part of up to four indexes
     for path, parts in tables.index_layout(settings).items():
         names = tuple(chunk.name for part in parts for chunk in edited[part].chunks)
         target = staging / path
@@ -44,11 +46,12 @@ def write_indexes(
         else:
             plain = store.joined.get(names) or _hash_plain(names, store)
             effort = tables.table_form(parts[0]).effort
+            compressed = shared if tables.has_stanzas(parts[0]) else store.compressed
             # Only where the cache fits: a publish without it makes all files again.
             unchanged = earlier if names in store.joined and earlier.get(path) == plain else {}
             forms = {
                 suffix: _link_if_intact(f"{path}.{suffix}", before, staging, unchanged)
-                or _write_form(f"{target}.{suffix}", names, suffix, store, effort)
+                or _write_form(Path(f"{target}.{suffix}"), suffix, (compressed(name, suffix, effort) for name in names))
                 for suffix in settings.compress
             }
             written[names] = plain, forms, target
@@ -77,15 +80,10 @@ def _hash_plain(names: tuple[str, ...], store: ChunkStore) -> ListedFile:
     return ListedFile(size, digest.hexdigest())
 
 
-def _write_form(target: str, names: tuple[str, ...], suffix: str, store: ChunkStore, effort: int) -> ListedFile:
-    digest, size = sha256(), 0
-    chunks = (store.compressed(name, suffix, effort) for name in names)
-    with files.replace_file(Path(target)) as stream:
-        for piece in COMPRESSIONS[suffix].join(chunks):
-            stream.write(piece)
-            digest.update(piece)
-            size += len(piece)
-    return ListedFile(size, digest.hexdigest())
+def _write_form(target: Path, suffix: str, chunks: Iterable[bytes]) -> ListedFile:
+    content = b"".join(COMPRESSIONS[suffix].join(chunks))
+    files.write_file(target, content)
+    return ListedFile(len(content), sha256(content).hexdigest())
 
 
 def write_releases(

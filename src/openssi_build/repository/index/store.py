@@ -1,4 +1,4 @@
-"""The cache of one repository: chunk texts and their compressed forms by content, and notes on files already read.
+"""The cache of one repository: chunk texts and their compressed forms by content.
 
 The cache can be deleted at any time: it is rebuilt from the published tree. A damaged entry counts as absent.
 """
@@ -89,6 +89,10 @@ class ChunkStore:
             raise StaleCache(f"{self.directory / name}: no such chunk, or that of another user")
         return text
 
+    def trust(self, names: Iterable[str]) -> None:
+        """Let text() not hash the chunks ``names`` again: the caller has compared their texts with a Release."""
+        self._checked.update(names)
+
     def put(self, text: bytes) -> str:
         """Store ``text`` and return its name."""
         name = _name(text)
@@ -125,40 +129,3 @@ def _checksum(name: str, packed: bytes) -> bytes:
 
 def _name(text: bytes) -> str:
     return sha256(text).hexdigest()[:40]
-
-
-class FileNote(NamedTuple):
-    """Size, time and inode of a file at the moment its content had ``sha256``."""
-
-    size: int
-    mtime_ns: int
-    inode: int
-    sha256: str
-
-    def fits(self, status: os.stat_result) -> bool:
-        """Return True if ``status`` shows the file unchanged."""
-        return (self.size, self.mtime_ns, self.inode) == (status.st_size, status.st_mtime_ns, status.st_ino)
-
-
-def note_file(status: os.stat_result, digest: str) -> FileNote:
-    """Return the note on a file with this stat() and hash."""
-    return FileNote(status.st_size, status.st_mtime_ns, status.st_ino, digest)
-
-
-def read_notes(path: Path) -> dict[str, FileNote]:
-    """Return the notes that write_notes() wrote to ``path``, by file name; empty when missing or damaged."""
-    try:
-        lines = path.read_text().splitlines()
-        rows = (line.rsplit("\t", 4) for line in lines)
-        return {name: FileNote(int(size), int(mtime), int(inode), digest) for name, size, mtime, inode, digest in rows}
-    except (OSError, ValueError):
-        return {}
-
-
-def write_notes(path: Path, notes: dict[str, FileNote]) -> None:
-    """Write ``notes`` to ``path``, for read_notes()."""
-    with files.replace_file(path, durable=False) as stream:
-        lines = (
-            f"{name}\t{size}\t{mtime}\t{inode}\t{digest}\n" for name, (size, mtime, inode, digest) in notes.items()
-        )
-        stream.writelines(map(str.encode, lines))

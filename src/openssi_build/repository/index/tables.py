@@ -15,7 +15,7 @@ from pathlib import Path
 from openssi.core import files
 from openssi.core.compression import decompress_file
 from openssi.core.errors import Error
-from openssi_build.repository.formats import control, release
+from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.formats.own_release import read_own_release
 from openssi_build.repository.index.chunks import Chunk, IndexTable, TableForm
 from openssi_build.repository.index.store import ChunkStore, StaleCache
@@ -166,6 +166,7 @@ def load_tables(
     except (OSError, ValueError, KeyError, TypeError, IndexError, RecursionError, StaleCache):
         store.joined.clear()
         return None
+    store.trust(chunks)
     return loaded
 
 
@@ -178,9 +179,8 @@ def _load_chunks(
         text = store.read_unchecked(name)
         digest.update(text)
         size += len(text)
-        chunks[name] = Chunk(
-            name, len(text), form.key(text[: text.index(b"\n") + 1])
-        )  # the first line of an item has its key
+        first_line = text[: text.index(b"\n") + 1]  # it has the key of its item
+        chunks[name] = Chunk(name, len(text), form.key(first_line))
     return release.ListedFile(size, digest.hexdigest())
 
 
@@ -246,7 +246,7 @@ def read_suite_items(
             continue
         items.setdefault(table, [])
         for item in table_form(table).split(_read_plain(directory, path, listed)):
-            if not more or control.stanza_value(item, b"Architecture") != b"all":
+            if not more or own_stanzas.stanza_value(item, b"Architecture") != b"all":
                 items[table].append(item)
     return items
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openssi.core.errors import Error
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import control, own_stanzas
 
 names = st.from_regex(r"[A-Za-z][A-Za-z0-9-]{0,8}", fullmatch=True)
 words = st.text(st.characters(codec="utf-8", exclude_categories=("C", "Z")), min_size=1, max_size=9)
@@ -61,8 +61,8 @@ def test_the_files_of_an_index_are_those_of_its_stanzas() -> None:
     binaries = [BINARY.format(name, f"pool/main/{name}.deb").encode() for name in ("one", "two", "..a")]
     sources = [SOURCE.format("one", "pool/main/one").encode()]
     for stanzas in ([], binaries, sources, [*binaries, *sources]):
-        expected = [file for stanza in stanzas for file in control.stanza_files(stanza)]
-        assert control.list_indexed_files(b"".join(stanzas)) == expected
+        expected = {path: digest for stanza in stanzas for path, _, digest in own_stanzas.stanza_files(stanza)}
+        assert own_stanzas.list_indexed_files(b"".join(stanzas)) == expected
 
 
 @pytest.mark.parametrize("path", ["/etc/passwd", "pool/../x", "pool/a/..", "pool/./x", "pool//x", "pool", "pool/a b"])
@@ -70,7 +70,7 @@ def test_an_index_names_no_file_outside_the_pool(path: str) -> None:
     good = BINARY.format("one", "pool/one.deb")
     for text in (good + BINARY.format("two", path), BINARY.format("two", path) + good):
         with pytest.raises(Error, match="two: expected its files in the pool"):
-            control.list_indexed_files(text.encode())
+            own_stanzas.list_indexed_files(text.encode())
 
 
 @pytest.mark.parametrize(
@@ -86,3 +86,43 @@ def test_what_breaks_policy_and_not_dpkg_is_read_once_it_is_accepted(field: byte
     with pytest.raises(Error, match=r"^t: control data: .*\(accept of \[repository\] in openssi.toml allows it\)$"):
         control.parse_deb_control(text, "t", ["other"])
     assert indexed + b"\n" in control.parse_deb_control(text, "t", ["tool"]).head
+
+
+USUAL = b"""\
+Package: tool
+Source: tools (1:2.0-1)
+Version: 1:2.0-1+b1
+Architecture: all
+Maintainer: A <a@example.org>
+Installed-Size: 17
+Pre-Depends: dpkg
+Depends: libc6 (>= 2.36), python3:any | other (<< 1.0~)
+Breaks: old (<< 2), older
+Provides: any (= 1)
+Section: contrib/net
+Priority: optional
+Multi-Arch: foreign
+Homepage: https://example.org/
+Description: short
+ Long.
+ .
+ Longer.
+"""
+PIECES = (
+    *(bytes([code]) for code in b" \t\n\r\x0b\x0c\x1c\0\x1a\xc3,|():-_.~=<A1a"), b"", b"\n ", b" \n", b", ", b" | ", b"a" * 300, b"same", b"debian-installer",
+    b"\nDepends: a", b"\nFilename: a", b"\nEssential: x", b"\n \n", b"\n\n",
+)  # fmt: skip
+
+
+def test_the_usual_control_file_is_read_as_any_other_whatever_is_changed_in_it() -> None:
+    assert control.parse_usual_control(USUAL) == control.parse_any_control(USUAL, "t")
+    texts = [
+        USUAL[:at] + piece + USUAL[at + size :]
+        for at in range(len(USUAL) + 1)
+        for piece in PIECES
+        for size in (0, 1, 7)
+    ]
+    entries = {text: entry for text in texts if (entry := control.parse_usual_control(text))}
+    assert len(texts) / 10 < len(entries) < len(texts) / 2
+    for text, entry in entries.items():
+        assert entry == control.parse_any_control(text, "t")
