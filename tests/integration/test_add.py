@@ -106,6 +106,19 @@ def test_a_build_goes_to_the_suite_that_its_changes_name(
         assert f"Version: {version}\n" in lzma.decompress(index.read_bytes()).decode()
 
 
+def test_a_directory_gives_what_is_left_of_its_builds_to_each_suite_that_they_name(project: Project) -> None:
+    elsewhere = SmallRepository(project.root / "elsewhere")
+    deb, removed = elsewhere.deb("tool"), elsewhere.deb("tool-dbgsym")
+    text = write_changes(deb.parent, deb, removed).read_text()
+    removed.unlink()
+    (deb.parent / "testing.changes").write_text(f"Distribution: testing\n{text}")
+    ours = replace(project, settings=replace(project.settings, suite=(SuiteSettings("testing"),)))
+    assert prebuilt.find_packages(ours, [deb.parent], "", "") == {"testing/main": [deb], "trixie/main": [deb]}
+    deb.write_bytes(deb.read_bytes() + b"\n")
+    with pytest.raises(Error, match="size or SHA256 differs"):
+        prebuilt.find_packages(ours, [deb.parent], "", "")
+
+
 def test_files_are_included_whatever_the_checkout_is_called(project: Project) -> None:
     root = project.root / "checkout [1]"
     deb = SmallRepository(root / "vendor").deb("tool")

@@ -173,6 +173,13 @@ def test_a_source_that_lists_a_file_twice_is_refused(tmp_path: Path) -> None:
         control.parse_dsc(text, "one.dsc")
 
 
+@pytest.mark.parametrize("field", [b"Source: other", b"Version: 1.0-2", b"Version: 1.1-1"])
+def test_a_source_with_the_files_of_another_one_is_refused(tmp_path: Path, field: bytes) -> None:
+    text = SmallRepository(tmp_path).source("one", "1.0-1", ["one"]).read_bytes()
+    with pytest.raises(Error, match=r"Checksums-Sha256: one_1\.0\S+: is not valid: expected a name of"):
+        control.parse_dsc(re.sub(rb"(?m)^%s .*" % field.split()[0], field, text), "one.dsc")
+
+
 def versions(site: SmallRepository, architecture: str) -> list[str]:
     text = site.plain(f"dists/trixie/main/binary-{architecture}/Packages")
     return [line.removeprefix("Version: ") for line in text.splitlines() if line.startswith("Version: ")]

@@ -152,9 +152,9 @@ def test_promotion_takes_the_same_files_of_a_whole_source_and_no_others(tmp_path
 def test_a_promotion_that_no_client_will_get_is_named(tmp_path: Path) -> None:
     site = SmallRepository(tmp_path)
     with_testing(site)
-    site.publish(site.deb("tool", "2.0"))
+    site.publish(site.deb("tool", "2.0"), site.deb("tool", "3.0", "arm64"))
     add(site, site.deb("tool", "1.0"))
-    assert promote(site, "tool")[1] == ["warning: trixie has tool 2.0: its clients take that, not 1.0"]
+    assert promote(site, "tool")[1] == ["warning: trixie has the newer tool 2.0: its clients do not take 1.0"]
 
 
 def test_boot_images_of_builds_in_testing_are_promoted(tmp_path: Path) -> None:

@@ -283,3 +283,16 @@ def test_a_withdrawn_version_stays_out_in_any_spelling(tmp_path: Path) -> None:
     withdraw(site, "tool")
     with pytest.raises(Error, match=r"tool 1\.0 was withdrawn: has a secret.*\[\[include\]\]"):
         site.publish(site.deb("tool", "1.0-0"))
+
+
+def test_a_package_that_would_be_refused_by_now_can_be_withdrawn(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = SmallRepository(tmp_path)
+    path = tmp_path / "tool.deb"
+    path.write_bytes(package_pool.make_deb("Package: tool\nVersion: 1\nArchitecture: all\n", {"n" * 250: b""}))
+    with monkeypatch.context() as patch:
+        patch.setattr("openssi_build.repository.formats.deb._NAME_LIMIT", 255)
+        site.publish(path)
+    assert withdraw(site, "tool").packages == 0
+    assert site.plain("dists/trixie/main/Contents-all") == ""

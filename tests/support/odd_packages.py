@@ -94,7 +94,7 @@ _CONFFILES = (
 )  # fmt: skip
 _TRIGGERS = (
     "interest odd", "interest-noawait /usr/share/odd", "  activate-await\tldconfig ", "activate a:b", "# note", "", "interest", "interest a b", "interest a:b",
-    "interest /usr/", "interest /usr//odd", "interest odd_1", "interest .odd", "activate ü", "other odd", "activate odd # note", "# " + "n" * 300,
+    "interest /usr/", "interest /usr//odd", "interest odd_1", "interest .odd", "activate ü", "activate odd\r", "other odd", "activate odd # note", "# " + "n" * 300,
 )  # fmt: skip
 
 

@@ -19,6 +19,7 @@ from openssi_build.repository.formats import control, deb
 
 PACKAGES = (".deb", ".ddeb", ".udeb", ".dsc")  # Ubuntu calls packages of debug symbols .ddeb
 _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
+_Found = tuple[Path, Path | None]  # a package, and the .changes that lists it
 
 
 def list_included_packages(project: Project) -> dict[str, list[Path]]:
@@ -59,21 +60,24 @@ def find_packages(project: Project, paths: Iterable[Path], suite: str, component
     installer that is left out of a directory or a .changes. Raises Error for a path without packages, and for a file that differs from
     its .changes.
     """
-    lists: dict[Path, Path | None] = {}  # the .changes of each package that has one
+    found: list[_Found] = []
     for path in paths:
         packages = _list_packages(path.absolute())
         if not packages:
             raise Error(f"{path}: no packages in it", hint=_EXPECTED)
-        for package, changes in packages.items():
+        for package, changes in packages:
             if package != path.absolute() and package.suffix != ".dsc" and _is_for_installer(package):
                 project.say(f"{package}: left out: a package of Debian's installer")
             else:
-                lists[package] = changes or lists.get(package)
-    places = {changes: _choose_place(project, changes, suite, component) for changes in dict.fromkeys(lists.values())}
-    chosen: dict[str, list[Path]] = {}
-    for package, changes in lists.items():
-        chosen.setdefault(places[changes], []).append(package)
-    return chosen
+                found.append((package, changes))
+    listed = {package for package, changes in found if changes}
+    found = [(package, changes) for package, changes in found if changes or package not in listed]
+    lists = dict.fromkeys(changes for _, changes in found)
+    places = {changes: _choose_place(project, changes, suite, component) for changes in lists}
+    chosen: dict[str, dict[Path, None]] = {}
+    for package, changes in found:
+        chosen.setdefault(places[changes], {})[package] = None
+    return {place: list(packages) for place, packages in chosen.items()}
 
 
 def _choose_place(project: Project, changes: Path | None, suite: str, component: str) -> str:
@@ -101,25 +105,25 @@ def _is_for_installer(path: Path) -> bool:
     return control.is_for_installer(control.parse_stanza(text, str(path)))
 
 
-def _list_packages(path: Path) -> dict[Path, Path | None]:
-    """Return the packages that ``path`` is, lists or holds, each with the .changes that lists it."""
+def _list_packages(path: Path) -> list[_Found]:
+    """Return the packages that ``path`` is, lists or holds."""
     if path.is_dir():
         files = sorted(file for file in path.rglob("*") if file.is_file())
-        packages: dict[Path, Path | None] = {file: None for file in files if file.suffix in PACKAGES}
-        for changes in (file for file in files if file.suffix == ".changes"):
-            packages |= _list_packages(changes)
-        return packages
+        lists = [file for file in files if file.suffix == ".changes"]
+        listed: list[_Found] = [(file, changes) for changes in lists for file in _read_changes(changes, whole=False)]
+        known = {file for file, _ in listed}
+        return [*listed, *((file, None) for file in files if file.suffix in PACKAGES and file not in known)]
     if not path.exists():
         raise Error(f"{path}: no such file", hint=_EXPECTED)
     if path.suffix == ".changes":
-        return dict.fromkeys(_read_changes(path), path)
+        return [(file, path) for file in _read_changes(path, whole=True)]
     if path.suffix not in PACKAGES:
         raise Error(f"{path}: not a package", hint=_EXPECTED)
-    return {path: None}
+    return [(path, None)]
 
 
-def _read_changes(path: Path) -> Iterator[Path]:
-    """Yield the packages that a .changes lists, deb-changes(5), each compared with its size and hash there."""
+def _read_changes(path: Path, *, whole: bool) -> Iterator[Path]:
+    """Yield the packages that a .changes lists, deb-changes(5), each compared with its size and hash there; ``whole``: none may lack."""
     try:
         changes = Changes(bytes(pool.load_file(path)[0]))
         listed = [(path.with_name(entry["name"]), entry) for entry in changes.get("Checksums-Sha256", [])]
@@ -129,6 +133,8 @@ def _read_changes(path: Path) -> Iterator[Path]:
         if file.parent != path.parent or file.suffix not in PACKAGES:
             continue
         if not os.path.lexists(file):
+            if not whole:
+                continue
             raise Error(f"{file}: missing, though {path.name} lists it")
         content, _ = pool.load_file(file)
         if str(len(content)) != entry["size"] or sha256(content).hexdigest() != entry["sha256"]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -346,17 +347,19 @@ def _note_paths(
 def _read_contents(repository: Path, stanza: bytes, current: Mapping[str, IndexTable]) -> tuple[list[bytes], bytes]:
     """Return the paths that a published package installs, and its name in Contents.
 
-    Where the file is gone, since the package was withdrawn, they are those that Contents has for all its versions.
+    Where the file is gone, since the package was withdrawn, or is refused by now, they are those that Contents has for all its versions.
     """
     place = contents_location(
         own_stanzas.stanza_value(stanza, b"Section"), own_stanzas.stanza_value(stanza, b"Package")
     )
     path, _, digest = own_stanzas.stanza_files(stanza)[0]
-    if not (repository / path).exists():
-        contents = current[f"contents-{own_stanzas.stanza_identity(stanza)[2].decode()}"]
-        return [contents.form.key(line) for line in contents.items() if place in tables.parse_locations(line)], place
-    archive, _ = pool.load_file(repository / path)
-    if sha256(archive).hexdigest() != digest:
-        raise Error(f"{repository / path}: not the file that was published: SHA256 differs", hint="put the file back")
-    _, data = deb.find_members(archive, path)
-    return deb.read_installed_files(archive, data, path)[0], place
+    if (repository / path).exists():
+        archive, _ = pool.load_file(repository / path)
+        if sha256(archive).hexdigest() != digest:
+            raise Error(
+                f"{repository / path}: not the file that was published: SHA256 differs", hint="put the file back"
+            )
+        with contextlib.suppress(Error):  # it must be possible to take such a package out
+            return deb.read_installed_files(archive, deb.find_members(archive, path)[1], path)[0], place
+    contents = current[f"contents-{own_stanzas.stanza_identity(stanza)[2].decode()}"]
+    return [contents.form.key(line) for line in contents.items() if place in tables.parse_locations(line)], place

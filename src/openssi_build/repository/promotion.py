@@ -73,13 +73,14 @@ def choose_packages(
                     f"left out: boot images {version.version}: {to} has no architecture {version.architecture}"
                 )
     architectures = ("all", "source", *settings.find_suite(to).architectures)
-    taken: dict[bytes, str] = {}  # a version of each name
+    taken: dict[tuple[bytes, str], str] = {}  # the newest version by name and architecture
     for package in chain.from_iterable(published.values()):
         if package.source in sources:
             if package.architecture in architectures:
                 path = own_stanzas.stanza_files(package.stanza)[0][0]
                 chosen.packages.setdefault(settings.find_place(to, package.component), []).append(repository / path)
-                taken[package.name.encode()] = package.version
+                if package.architecture != "source":
+                    taken[package.name.encode(), package.architecture] = package.version
             else:
                 chosen.remarks.append(
                     f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
@@ -88,14 +89,19 @@ def choose_packages(
     return chosen
 
 
-def _warn_of_newer(tables: Mapping[str, IndexTable], suite: str, versions: Mapping[bytes, str]) -> list[str]:
-    """Return a line for each package of ``suite`` that is newer than the one of its name in ``versions``."""
+def _warn_of_newer(
+    tables: Mapping[str, IndexTable], suite: str, versions: Mapping[tuple[bytes, str], str]
+) -> list[str]:
+    """Return a line for each package of ``suite`` that is newer than the one of its name and architecture in ``versions``."""
     lines = set()
     for _, table in _select_suite(tables, suite):
-        for name, stanzas in table.find(versions).items():
-            newest = own_stanzas.stanza_value(stanzas[-1], b"Version").decode() if stanzas else ""
-            if newest and plan.compare_versions(newest, versions[name]) > 0:
-                lines.add(f"warning: {suite} has {name.decode()} {newest}: its clients take that, not {versions[name]}")
+        for stanza in chain.from_iterable(table.find(name for name, _ in versions).values()):
+            name, known, architecture = own_stanzas.stanza_identity(stanza)
+            version = versions.get((name, architecture.decode()))
+            if version and plan.compare_versions(known.decode(), version) > 0:
+                lines.add(
+                    f"warning: {suite} has the newer {name.decode()} {known.decode()}: its clients do not take {version}"
+                )
     return sorted(lines)
 
 

@@ -410,6 +410,13 @@ def parse_dsc(text: bytes, where: str) -> SourceEntry:
         raise Error(f"{where}: control data: Checksums-Sha256: missing")
     if len({file.name for file in files}) < len(files):
         raise Error(f"{where}: Checksums-Sha256: a name is repeated: our limit is one line for each file")
+    full = f"{package.decode()}_{version.decode().split(':', 1)[-1]}"
+    upstream = full.rpartition("-")[0] if b"-" in version else full
+    for file in files:
+        if not file.name.startswith((f"{full}.", f"{upstream}.orig")):
+            raise Error(
+                f"{where}: Checksums-Sha256: {file.name}: is not valid: expected a name of {full}, as dpkg-source does"
+            )
     return SourceEntry(package, version, fields, tuple(files))
 
 
