@@ -146,13 +146,23 @@ def _check_files(cluster: Cluster) -> Iterator[Problem]:
     stale = [change.title for change in changes if differences.changes_difference(cluster.root, [change])]
     if stale:
         yield Problem("files", f"not as /{configuration.TABLE} has it: {', '.join(stale)}", _REFRESH)
-    if boot_services.compare_boot_server(cluster).stale:
-        yield Problem("boot server", f"/{dhcp.TREE} is not up to date", "ssi-ksync")
+    yield from boot_tree_problems(cluster)
     enter = [failover_settings.IN_LAYER] if failover_settings.is_member(cluster.root) else []
     yield from export_problems(cluster, run.output([*enter, "cat", _EXPORTS], timeout=_TIMEOUT_S).decode())
     leases = dhcp.read_leases(cluster.root / dhcp.LEASES)
     for lease in dhcp.find_stale_leases(leases, cluster.nodes, derived_files.boot_network(cluster)):
         yield Problem("dhcp", f"{lease.ip} is leased to {lease.mac}, against the table", _REFRESH)
+
+
+def boot_tree_problems(cluster: Cluster) -> Iterator[Problem]:
+    """Yield a problem if the tree that nodes boot from is not what ssi-ksync would write."""
+    try:
+        if boot_services.compare_boot_server(cluster).stale:
+            yield Problem(
+                "boot server", f"/{dhcp.TREE} is not up to date: nodes boot what was there before", "ssi-ksync"
+            )
+    except (Error, OSError) as problem:
+        yield Problem("boot server", f"/{dhcp.TREE} is not renewed: {problem}", "ssi-ksync")
 
 
 def link_problems(cluster: Cluster) -> Iterator[Problem]:

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
-    boot_services,
     configuration,
     health,
     kernel_choice,
@@ -31,7 +30,6 @@ from openssi.core.errors import Error
 from openssi.core.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, original_settings, port_weights
 from openssi.initrd import installed_images
-from openssi.netboot import dhcp
 
 _PERIOD_S = 2.0
 _IMAGES_S = 60.0  # checking the boot images rebuilds them in memory
@@ -134,13 +132,8 @@ def node_facts(view: ClusterView) -> list[dict[str, object]]:
 
 def list_boot_problems(cluster: Cluster) -> list[str]:
     """Return a line for each image that is not up to date, or else for the tree that serves them; hooks of packages hide both."""
-    if images := list(installed_images.list_image_problems(cluster.root)):
-        return images
-    try:
-        stale = boot_services.compare_boot_server(cluster).stale
-    except (Error, OSError) as problem:
-        return [f"/{dhcp.TREE} is not renewed: {problem}"]
-    return [f"/{dhcp.TREE} is not up to date: nodes boot what was there before; run ssi-ksync"] if stale else []
+    images = list(installed_images.list_image_problems(cluster.root))
+    return images or [f"{problem.text}; run {problem.remedy}" for problem in health.boot_tree_problems(cluster)]
 
 
 def attention_lines(root: Path, view: ClusterView, images: Iterable[str]) -> list[str]:
