@@ -525,10 +525,10 @@ def test_a_takeover_mixes_no_suites_checks_the_signature_and_says_what_it_moves_
             history.add_packages(project, [], sources=str(sources))
     with pytest.raises(Error, match=r"theirs: Is a directory \(expected a \.sources file"):
         history.add_packages(project, [], sources=str(theirs.base))
-    sources.write_text(f"{head}Suites: trixie\nComponents: non-free mian\n")
+    sources.write_text(f"{head}Suites: trixie\nComponents: non-free extra\n")
     history.add_packages(project, [], sources=str(sources))
     printed = capsys.readouterr().out
-    assert "Components: no packages in mian\n" in printed
+    assert "Components: no packages in extra\n" in printed
     assert "1 packages of their component non-free go to trixie/main\n" in printed
 
 

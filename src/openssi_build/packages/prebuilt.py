@@ -19,7 +19,7 @@ from openssi_build.repository.formats import control, deb
 
 PACKAGES = (".deb", ".ddeb", ".udeb", ".dsc")  # Ubuntu calls packages of debug symbols .ddeb
 _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
-_Found = tuple[Path, Path | None]  # a package, and the .changes that lists it
+_Listed = tuple[Path, Path | None]  # a package, and the .changes that lists it
 
 
 def list_included_packages(project: Project) -> dict[str, list[Path]]:
@@ -60,7 +60,7 @@ def find_packages(project: Project, paths: Iterable[Path], suite: str, component
     installer that is left out of a directory or a .changes. Raises Error for a path without packages, and for a file that differs from
     its .changes.
     """
-    found: list[_Found] = []
+    pairs: list[_Listed] = []
     for path in paths:
         packages = _list_packages(path.absolute())
         if not packages:
@@ -69,13 +69,13 @@ def find_packages(project: Project, paths: Iterable[Path], suite: str, component
             if package != path.absolute() and package.suffix != ".dsc" and _is_for_installer(package):
                 project.say(f"{package}: left out: a package of Debian's installer")
             else:
-                found.append((package, changes))
-    listed = {package for package, changes in found if changes}
-    found = [(package, changes) for package, changes in found if changes or package not in listed]
-    lists = dict.fromkeys(changes for _, changes in found)
+                pairs.append((package, changes))
+    listed = {package for package, changes in pairs if changes}
+    pairs = [(package, changes) for package, changes in pairs if changes or package not in listed]
+    lists = dict.fromkeys(changes for _, changes in pairs)
     places = {changes: _choose_place(project, changes, suite, component) for changes in lists}
     chosen: dict[str, dict[Path, None]] = {}
-    for package, changes in found:
+    for package, changes in pairs:
         chosen.setdefault(places[changes], {})[package] = None
     return {place: list(packages) for place, packages in chosen.items()}
 
@@ -105,12 +105,12 @@ def _is_for_installer(path: Path) -> bool:
     return control.is_for_installer(control.parse_stanza(text, str(path)))
 
 
-def _list_packages(path: Path) -> list[_Found]:
+def _list_packages(path: Path) -> list[_Listed]:
     """Return the packages that ``path`` is, lists or holds."""
     if path.is_dir():
         files = sorted(file for file in path.rglob("*") if file.is_file())
         lists = [file for file in files if file.suffix == ".changes"]
-        listed: list[_Found] = [(file, changes) for changes in lists for file in _read_changes(changes, whole=False)]
+        listed: list[_Listed] = [(file, changes) for changes in lists for file in _read_changes(changes, whole=False)]
         known = {file for file, _ in listed}
         return [*listed, *((file, None) for file in files if file.suffix in PACKAGES and file not in known)]
     if not path.exists():
