@@ -18,6 +18,7 @@ DATA = Path("usr/share/openssi/failover")
 _LIBRARY = re.compile(r"^\s*(?:\S+ => )?(/\S+) \(0x", re.MULTILINE)  # a line of ldd(1)
 _MISSING = re.compile(r"^\s*(\S+) => not found", re.MULTILINE)
 _ELF = b"\x7fELF"
+_LEVEL = 7  # of zstd: the layer is made seldom, and is most of the image; level 4 makes it 5 % larger
 
 
 def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, programs: Iterable[str] = ()) -> bytes:
@@ -41,7 +42,7 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
             entries[name] = cpio.file_entry(name, text, 0o755 if text.startswith(b"#!") else 0o644)
     entries |= {name: cpio.file_entry(name, text.encode()) for name, text in texts.items()}
     archive = cpio.pack_cpio(cpio.add_directories(entries.values()), date=0)
-    return codecs.compress_archive(archive, "zstd", codecs.LEVELS["zstd"])
+    return codecs.compress_archive(archive, "zstd", _LEVEL)
 
 
 def _list_programs(root: Path, path: Path) -> Iterator[Path]:
