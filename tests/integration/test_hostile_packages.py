@@ -15,7 +15,7 @@ from support.repositories import SmallRepository
 from openssi.core.errors import Error
 from openssi_build.bench import package_pool
 from openssi_build.repository import snapshots
-from openssi_build.repository.formats import control
+from openssi_build.repository.formats import control, own_stanzas
 
 pytestmark = pytest.mark.integration
 MONTH = 40 * 86400
@@ -112,7 +112,7 @@ def test_the_paths_of_a_tree_that_others_made_are_checked(
     true = control.format_packages_stanza
     with monkeypatch.context() as patched:
         patched.setattr(control, "format_packages_stanza", lambda entry, _, *rest: true(entry, path, *rest))
-        patched.setattr(control, "_POOL_PATH", re.compile(rb".*"))
+        patched.setattr(own_stanzas, "_POOL_PATH", re.compile(rb".*"))
         site.publish(site.deb("one", "1.0"))
     shutil.rmtree(site.base / "cache")
     with pytest.raises(Error, match="Package: one: expected its files in the pool"):

@@ -29,10 +29,10 @@ def index_pool(pool: Path, output: Path) -> None:
 
     top = f"{pool.absolute().parent}/"
     with without_garbage_collection():
-        packages = map_in_workers(
-            lambda path: read_deb(path, top, "main", contents=False)[:2], find_debs(pool.absolute())
+        stanzas = map_in_workers(
+            lambda path: read_deb(path, top, "main", contents=False).stanza, find_debs(pool.absolute())
         )
-        output.write_bytes(b"".join(stanza for _, stanza in sorted(packages)))
+        output.write_bytes(b"".join(sorted(stanzas)))  # each begins with the name
 
 
 def publish_pool(command: str, repo: Path, cache: Path, home: Path, fingerprint: str, words: Sequence[str]) -> None:
@@ -57,7 +57,7 @@ def publish_pool(command: str, repo: Path, cache: Path, home: Path, fingerprint:
         if command == "promote":
             snapshot = writer.promote(words, testing.codename, settings.suite)
         else:
-            paths = [Path(name) for name in words or find_debs(repo.absolute() / "pool")]
+            paths = words or find_debs(repo.absolute() / "pool")
             first = () if command == "stage" else paths
             second = () if single or (words and command == "everywhere") else paths
             snapshot = writer.publish(first, others={f"{testing.codename}/main": second} if second else None)

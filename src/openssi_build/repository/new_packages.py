@@ -35,7 +35,7 @@ class NewPackageReader:
             write_note_lines(self._path, self._notes.values())
 
     def read_packages(
-        self, new: Mapping[str, Sequence[Path]], published: Mapping[str, Mapping[str, str]]
+        self, new: pool.NewFiles, published: Mapping[str, Mapping[str, str]]
     ) -> dict[str, list[IncomingPackage]]:
         """Read the files ``new`` that are not ``published``, hashes by path; both are by SUITE/COMPONENT.
 
@@ -58,7 +58,7 @@ class NewPackageReader:
             raise fault
         return packages
 
-    def _list_unread(self, origins: Sequence[Path], published: Mapping[str, str]) -> list[str]:
+    def _list_unread(self, origins: Sequence[str | Path], published: Mapping[str, str]) -> list[str]:
         """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
         top = self._top
         known = set(published.values())

@@ -28,6 +28,9 @@ _MAPPED = 32 << 20  # bigger files are mapped instead of read
 _LONGEST_NAME = 240  # bytes of a file's name: NAME_MAX, less what its temporary names add
 _AT_ONCE = 5000  # packages whose entries are in memory: about 40 MiB
 
+# By SUITE/COMPONENT. Strings are for thousands: a Path takes longer to make than the check that its file is published.
+NewFiles = Mapping[str, Sequence[str | Path]]
+
 
 class IncomingFile(NamedTuple):
     """A file for the pool: its origin, its path below the repository, and the note taken when it was read."""
@@ -53,7 +56,7 @@ class IncomingPackage(NamedTuple):
         return IncomingPackage(self.identity, b"", b"", b"", b"", [], self.incoming)
 
 
-def split_by_name(new: Mapping[str, Sequence[Path]]) -> Sequence[Mapping[str, Sequence[Path]]]:
+def split_by_name(new: NewFiles) -> Sequence[NewFiles]:
     """Divide the files ``new``, by SUITE/COMPONENT, into parts of about _AT_ONCE; up to twice as many are one part.
 
     Files called NAME_… are in one part for each NAME, and the parts have the order of the indexes.
@@ -61,7 +64,7 @@ def split_by_name(new: Mapping[str, Sequence[Path]]) -> Sequence[Mapping[str, Se
     if sum(map(len, new.values())) <= 2 * _AT_ONCE:  # adding to tables takes longer than building them
         return [new]
     counts = Counter(_file_key(path) for paths in new.values() for path in paths)
-    parts: list[dict[str, list[Path]]] = []
+    parts: list[dict[str, list[str | Path]]] = []
     numbers: dict[str, int] = {}
     room = 0
     for key in sorted(counts):
@@ -76,7 +79,7 @@ def split_by_name(new: Mapping[str, Sequence[Path]]) -> Sequence[Mapping[str, Se
     return parts
 
 
-def _file_key(path: Path) -> str:
+def _file_key(path: str | Path) -> str:
     return os.fspath(path).rpartition("/")[2].partition("_")[0]
 
 

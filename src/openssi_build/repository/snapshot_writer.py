@@ -112,7 +112,7 @@ class SnapshotWriter:
 
     def add(
         self,
-        new: Mapping[str, Sequence[Path]],
+        new: pool.NewFiles,
         boot_images: Mapping[str, Sequence[PublishedImages]],
         note: str = "",
         *,
@@ -148,7 +148,7 @@ class SnapshotWriter:
         return [snapshot.current for snapshot in snapshots.read_snapshots(self.repo)]
 
     def _plan_packages(
-        self, new: Mapping[str, Sequence[Path]], foreign: Set[str], parts: Sequence[Mapping[str, Sequence[Path]]] = ()
+        self, new: pool.NewFiles, foreign: Set[str], parts: Sequence[pool.NewFiles] = ()
     ) -> tuple[dict[str, plan.PackagePlan], dict[str, IndexTable]]:
         """Return the plans that add the files ``new``, by SUITE/COMPONENT, and all tables with their changes.
 

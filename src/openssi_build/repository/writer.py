@@ -56,9 +56,9 @@ class RepositoryWriter:
 
     def publish(
         self,
-        new: Sequence[Path],
+        new: Sequence[str | Path],
         boot_images: Sequence[PublishedImages] = (),
-        others: Mapping[str, Sequence[Path]] | None = None,
+        others: pool.NewFiles | None = None,
     ) -> Snapshot:
         """Add ``new`` (.deb and .dsc files) and boot images where builds are published; return the public snapshot.
 

@@ -13,7 +13,7 @@ import lzma
 import mmap
 import re
 import zlib
-from collections.abc import Callable, Collection, Generator, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -33,11 +33,14 @@ _DATA = re.compile(rb"(?=data\.tar(\.xz|\.zst|\.gz|)[ /]+[0-9])[^\n]{48}(?=([0-9
 _DICTIONARY_LIMIT = 128 << 20  # that of dpkg for zstd; of xz it reads larger ones
 _LZMA_LIMIT = _DICTIONARY_LIMIT + (1 << 20)  # memory of the decompressor
 _TOO_LARGE = ("Memory usage limit exceeded", "Frame requires too much memory")  # messages of liblzma and libzstd
+_DAMAGE = (lzma.LZMAError, zlib.error, OSError, ValueError, EOFError)
 _PIECE = 8 << 20  # bytes decompressed at a time
 _GZIP_INPUT = 1 << 16  # bytes at a time: zlib copies what is left after each member
 _HEAD = 1 << 10  # of control.tar at first: the control file comes first in it, and decompressing is most of the work
 _CONTENT_LIMIT = 32 << 20  # of a file that is read: the control file, the changelog
 
+# The tar headers of the top directory, if it has one, and of a control file of less than 2 MiB, with its size.
+_CONTROL_HEADER = re.compile(rb"(?s)(?:\./\0.{153}5.{355})?\./control\0.{114}0000([0-7]{7}).{21}0.{100}ustar.{250}")
 _PARSED = (b"control", b"conffiles", b"triggers")
 _FORMAT = re.compile(rb"2\.[0-9]+\n")
 _OF_CONTROL = (b".xz", b".zst", b".gz", b"")  # dpkg reads data.tar in further forms
@@ -55,7 +58,7 @@ _TOP = re.compile(rb"(?:\./|/)+")  # before the names of entries
 
 Archive = bytes | mmap.mmap
 Span = tuple[bytes, int, int]  # suffix of the member's name, offset, size
-_Pieces = Generator[bytes, int | None, None]  # takes the size that the next piece should have
+_Pieces = Iterator[bytes]
 
 
 def find_members(archive: Archive, where: str) -> tuple[Span, Span]:
@@ -140,12 +143,12 @@ def _gzip(packed: bytes, size: int) -> _Pieces:
 
 
 def _stream(packed: bytes, size: int, stream: lzma.LZMADecompressor | bz2.BZ2Decompressor) -> _Pieces:
-    requested = yield (piece := stream.decompress(packed, size))
+    yield (piece := stream.decompress(packed, size))
     total = len(piece)
     while not stream.eof:
         if stream.needs_input:
             raise ValueError("truncated")
-        requested = yield (piece := stream.decompress(b"", requested or _next_size(size, total)))
+        yield (piece := stream.decompress(b"", _next_size(size, total)))
         total += len(piece)
 
 
@@ -171,7 +174,7 @@ _DECODERS: dict[bytes, Callable[[bytes, int], _Pieces]] = {
 
 
 def decompress_pieces(packed: bytes, suffix: bytes, where: str, size: int = _PIECE) -> _Pieces:
-    """Decompress ``packed`` and yield it in pieces, about ``size`` bytes at first and larger ones later, or as many as are sent.
+    """Decompress ``packed`` and yield it in pieces, about ``size`` bytes at first and larger ones later.
 
     Raises Error when it is damaged or ``suffix`` is unknown.
     """
@@ -179,7 +182,7 @@ def decompress_pieces(packed: bytes, suffix: bytes, where: str, size: int = _PIE
         raise Error(f"{where}: compression {suffix.decode('ascii', 'replace')}: expected .xz, .zst, .gz or none")
     try:
         yield from _DECODERS[suffix](packed, size)
-    except (lzma.LZMAError, zlib.error, OSError, ValueError, EOFError) as problem:
+    except _DAMAGE as problem:
         if any(text in str(problem) for text in _TOO_LARGE):
             raise Error(
                 f"{where}: compressed with a dictionary of more than {_DICTIONARY_LIMIT >> 20} MiB, which is our limit",
@@ -296,8 +299,7 @@ def read_control(archive: Archive, span: Span, where: str) -> bytes:
     """Return the control file of a package, and read no further; ``span`` comes from find_members()."""
     suffix, at, size = span
     packed = archive[at : at + size]
-    source = decompress_pieces(packed, suffix, where, _HEAD)
-    if text := _usual_control(next(source, b""), source):
+    if text := _usual_control(packed, suffix):
         return text
     entries = read_tar_entries(decompress_pieces(packed, suffix, where, _HEAD), where, (b"control",))
     return _require_control(next((content for name, _, content in entries if name == b"control"), b""), where)
@@ -331,24 +333,20 @@ def _require_control(text: bytes, where: str) -> bytes:
     return text
 
 
-def _usual_control(tar: bytes, source: _Pieces) -> bytes:
-    """Return the control file where dpkg-deb puts it, right after the top directory; empty where it is not there.
-
-    ``source`` yields the rest of the archive after ``tar``.
-    """
-    at = 512 if tar[:3] == b"./\0" and tar[156:157] == b"5" else 0
-    content = at + 512
-    header = tar[at:content]
-    if header[:10] != b"./control\0" or header[156:157] != b"0" or header[257:262] != b"ustar":
-        return b""
-    digits = header[124:135]
-    end = content + (int(digits, 8) if digits.isdigit() else 0)
-    while len(tar) < end <= _CONTENT_LIMIT:
-        try:
-            tar += source.send(end - len(tar))  # decompressing more takes half of the time per package
-        except StopIteration:
+def _usual_control(packed: bytes, suffix: bytes) -> bytes:
+    """Return the control file where dpkg-deb puts it, right after the top directory; empty where it is not there, or at any fault."""
+    stream = lzma.LZMADecompressor(lzma.FORMAT_XZ, _LZMA_LIMIT) if suffix == b".xz" else None
+    try:
+        tar = stream.decompress(packed, _HEAD) if stream else next(_DECODERS[suffix](packed, _HEAD))
+        header = _CONTROL_HEADER.match(tar)
+        if not header:
             return b""
-    return tar[content:end] if len(tar) >= end else b""
+        end = header.end() + int(header[1], 8)
+        if stream and len(tar) < end:
+            tar += stream.decompress(b"", end - len(tar))  # decompressing more takes half of the time per package
+    except _DAMAGE:
+        return b""
+    return tar[header.end() : end] if len(tar) >= end else b""
 
 
 def _read_out(source: Iterator[bytes]) -> None:

@@ -7,7 +7,7 @@ import re
 from openssi.core.errors import Error
 
 # A path below the repository that is a file of its pool: printable ASCII without spaces, no part empty, "." or "..".
-_POOL_PATH = re.compile(rb"pool(?:/(?!\.{1,2}(?:/|\Z))[!-.0-~]+)+")
+_POOL_PATH = re.compile(rb"pool(?:/(?!\.{1,2}(?:/|\Z))[!-.0-~]++)+")
 # The lines that format_packages_stanza() and format_sources_stanza() put last: no field before them can imitate them.
 _BINARY_END = re.compile(rb"\nFilename: (\S+)\nSize: ([0-9]{1,15})\nSHA256: ([0-9a-f]{64})\n*\Z")
 _SOURCE_END = re.compile(rb"\nDirectory: (\S+)\nChecksums-Sha256:((?:\n [0-9a-f]{64} [0-9]{1,15} [^/\s]+)+)\n*\Z")

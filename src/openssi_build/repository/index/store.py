@@ -5,6 +5,7 @@ The cache can be deleted at any time: it is rebuilt from the published tree. A d
 
 from __future__ import annotations
 
+import contextlib
 import os
 import zlib
 from collections.abc import Callable, Iterable, Iterator
@@ -12,7 +13,6 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
-from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.cache import read_private_file
 from openssi_build.repository.formats import xz
@@ -96,9 +96,8 @@ class ChunkStore:
     def put(self, text: bytes) -> str:
         """Store ``text`` and return its name."""
         name = _name(text)
-        path = self.directory / name
         if name not in self._checked:
-            files.write_file(path, text, durable=False)
+            _write_entry(f"{self.directory}/{name}", text)
             self._checked.add(name)
         return name
 
@@ -109,7 +108,7 @@ class ChunkStore:
         if content is not None and _checksum(f"{name}.{form}", packed := content[_CHECK:]) == content[:_CHECK]:
             return packed
         packed = COMPRESSIONS[form].pack(self.text(name), effort)
-        files.write_file(Path(path), _checksum(f"{name}.{form}", packed) + packed, durable=False)
+        _write_entry(path, _checksum(f"{name}.{form}", packed) + packed)
         return packed
 
     def prune(self, used: Iterable[str]) -> None:
@@ -119,7 +118,19 @@ class ChunkStore:
         with os.scandir(self.directory) as entries:
             for entry in entries:
                 if entry.name.partition(".")[0] not in keep:
-                    Path(entry.path).unlink(missing_ok=True)
+                    os.unlink(entry.path)  # noqa: PTH108 - thousands of them
+
+
+def _write_entry(path: str, content: bytes) -> None:
+    """Write a file of the store in place, in half the time of a rename: one that is cut off counts as damaged."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)  # noqa: PTH108 - it may be a link, or another user's
+    try:
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644), "wb") as stream:
+            stream.write(content)
+    except OSError as problem:
+        problem.filename = path  # a full disk is known by the descriptor alone
+        raise
 
 
 def _checksum(name: str, packed: bytes) -> bytes:
