@@ -35,8 +35,8 @@ NODES = [Node(number, f"10.10.0.{number}", machine_mac(number), initnode=number 
 _CARD = "ip address add 10.0.2.15/24 dev eth1\nip link set eth1 up\n"
 SERVES = "failover: the root is served from this node"
 # The first process on the root: it makes one file after the other, and says which are on the disk. The line "off" that is typed on one
-# node takes all down in the order of ssi-shutdown -h: first the engine everywhere, last the node that serves the root. Any other line
-# is a command of the HA layer.
+# node takes all down in the order of ssi-shutdown -h: first the engine everywhere, last the node that serves the root. "start COMMAND"
+# runs that on the root, in the background. Any other line is a command of the HA layer.
 _INIT = r"""#!/bin/busybox sh
 export PATH=/bin
 number=$(cat /run/ssi/nodenum)
@@ -45,6 +45,7 @@ echo "<5>node $number: on the root" >/dev/kmsg
 while read -r line; do
     case $line in
     off) /in-layer crm_attribute --name maintenance-mode --update true && mkdir /off ;;
+    start\ *) sh -c "${line#start }" </dev/null >/dev/kmsg 2>&1 & ;;
     *) /in-layer $line; echo "<5>$line: $?" >/dev/kmsg ;;
     esac
 done </dev/console &

@@ -1,0 +1,125 @@
+"""Root failover with its default times where nothing may be fenced: moves under load, a lack of memory, and a root that nobody serves."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator
+
+import pytest
+from support import package_chroot
+from support.tools import needs
+from support.waiting import PATIENCE_S, eventually
+
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core.qemu import Machine
+from openssi_build.lab import small_members
+from openssi_build.lab.machines import Lab
+from openssi_build.lab.small_members import SERVES
+from openssi_build.project import Project
+from openssi_build.upstream import chroot
+
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
+
+PRESSURE_S = 600
+FROZEN_S = 300
+LOOPS = 3
+# Each of these calls fails if it is done twice.
+CHURN = (
+    "set -C; until [ -e /calm ]; do mkdir /a$$ || echo '<5>FAILED mkdir'; true >/a$$/file || echo '<5>FAILED create'; "
+    "mv /a$$ /b$$ || echo '<5>FAILED rename'; rm /b$$/file || echo '<5>FAILED unlink'; rmdir /b$$ || echo '<5>FAILED rmdir'; done; "
+    "echo '<5>CALM' $$"
+)
+# One program takes memory until the kernel kills it; the other writes through this node's own NFS server, which needs memory for that.
+HOGS = ("tail /dev/zero; sleep 5", "dd if=/dev/zero of=/large bs=1M count=30 conv=fsync")
+
+
+@pytest.fixture(scope="module")
+def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    """Three members that write to the root."""
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    directory = tmp_path_factory.mktemp("members")
+    settings = FailoverSettings(f"UUID={small_members.DISK}", (3,))
+    base = package_chroot.machine_base(project.root, project.cache)
+    with chroot.Chroot(base) as session, Lab(directory, directory, nice=-10) as lab:
+        disk = small_members.make_root(project, session.path, directory)
+        members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
+        for number in members.numbers:
+            members.start(number)
+        wait_for_writers(lab)
+        yield lab
+
+
+def wait_for_writers(lab: Lab) -> None:
+    """Wait until each machine has written a further file."""
+    for machine in lab.machines.values():
+        wait_for_more(machine, "WRITTEN ", machine.text.count("WRITTEN "))
+
+
+def wait_for_more(machine: Machine, words: str, count: int) -> None:
+    eventually(
+        lambda: machine.text.count(words) > count or not machine.running, f"{words} of {machine.name}", every=0.5
+    )
+    assert machine.running, machine.log
+
+
+def find_server(lab: Lab) -> int:
+    texts = {number: lab.machines[number].text for number in (1, 2)}
+    (server,) = (number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root"))
+    return server
+
+
+def type_in_layer(machine: Machine, line: str) -> None:
+    count = machine.text.count(f"{line}: 0")
+    machine.send(f"{line}\n")
+    wait_for_more(machine, f"{line}: 0", count)
+
+
+def watch(lab: Lab, seconds: float) -> None:
+    """Fail if a machine is reset within ``seconds``."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        assert [machine.log for machine in lab.machines.values() if not machine.running] == []
+        time.sleep(1)
+
+
+def test_no_call_fails_when_the_root_moves(lab: Lab) -> None:
+    third = lab.machines[3]
+    for _ in range(LOOPS):
+        third.send(f"start {CHURN}\n")
+    for _ in range(6):
+        number = 3 - find_server(lab)
+        count = lab.machines[number].text.count(SERVES)
+        type_in_layer(third, f"crm_resource --resource root --move --node node{number}")
+        wait_for_more(lab.machines[number], SERVES, count)
+        type_in_layer(third, "crm_resource --resource root --clear")
+        wait_for_writers(lab)
+    third.send("start touch /calm\n")
+    for _ in range(LOOPS):
+        third.wait(r"\] CALM \d", PATIENCE_S)
+    assert re.findall(r"\] FAILED \w+", third.text) == []
+
+
+def test_a_server_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(lab: Lab) -> None:
+    number = find_server(lab)
+    server = lab.machines[number]
+    for hog in HOGS:
+        server.send(f"start until [ -e /run/enough ]; do {hog}; done 2>/dev/null\n")
+    watch(lab, PRESSURE_S)
+    wait_for_writers(lab)
+    server.send("start touch /run/enough\n")
+    assert set(re.findall(r"Out of memory: Killed process \d+ \((\S+)\)", server.text)) == {"tail"}
+    assert find_server(lab) == number
+
+
+def test_the_engine_works_while_nobody_serves_the_root_for_five_minutes(lab: Lab) -> None:
+    role = "crm_resource --resource root --meta --set-parameter target-role --parameter-value"
+    server = lab.machines[find_server(lab)]
+    # In one line: nothing on the root can be started meanwhile.
+    steps = f"{role} Stopped && sleep {FROZEN_S} && crm_mon --one-shot | grep Online && {role} Started"
+    count = server.text.count("has left the root")
+    server.send(f"start /in-layer sh -c '{steps}'\n")
+    wait_for_more(server, "has left the root", count)
+    watch(lab, FROZEN_S)
+    server.wait(r"Online: \[ node1 node2 node3 \]", PATIENCE_S)
+    wait_for_writers(lab)
