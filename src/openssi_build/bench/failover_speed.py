@@ -105,7 +105,8 @@ def _start(members: SmallMembers) -> int:
         machine.wait(r"WRITTEN \d-50\.", _LIMIT_S)
     server = next(number for number in members.disks if SERVES in members.lab.machines[number].text)
     if members.disks[1] != members.disks[2]:
-        members.lab.machines[server].wait("both copies of the root are equal", _LIMIT_S)
+        while "both copies of the root are equal" not in members.lab.machines[server].text:  # before or after that
+            members.lab.machines[server].wait("WRITTEN ", _LIMIT_S)
     return server
 
 
@@ -118,6 +119,7 @@ def _move(members: SmallMembers, server: int) -> float:
     _wait_for_writer(machine)
     time.sleep(10)  # the engine is quiet again
     machine.send(f"{_MOVE.replace('--move', '--clear')}\n")
+    machine.wait("--clear: 0", _LIMIT_S)  # until then the root cannot go back
     written = [float(seconds) for seconds in re.findall(_WRITTEN, machine.text[begin:], re.MULTILINE)]
     return max(after - before for before, after in itertools.pairwise(written))
 

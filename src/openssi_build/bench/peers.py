@@ -59,6 +59,7 @@ class FtpArchive:
     base: Path
     home: Path  # GNUPGHOME
     fingerprint: str
+    contents: bool = True
 
     def prepare(self) -> None:
         """Write the configuration and make the directories that apt-ftparchive expects."""
@@ -74,8 +75,9 @@ class FtpArchive:
         """Write all indexes, Release and its signatures; packages that the database knows are not read again."""
         suite = self.base / "dists/trixie"
         release = self.base / "Release"
+        options = [*_SHA256_ONLY, "--contents" if self.contents else "--no-contents"]
         made = [
-            measure_once(["apt-ftparchive", *_SHA256_ONLY, "generate", self.base / "generate.conf"], cwd=self.base),
+            measure_once(["apt-ftparchive", *options, "generate", self.base / "generate.conf"], cwd=self.base),
             measure_once(["apt-ftparchive", *_RELEASE, "release", suite], cwd=self.base, output=release),
         ]
         release.replace(suite / "Release")

@@ -22,6 +22,7 @@ from openssi_build.signing.gpg import GpgHome
 _ADDING_S, _NOTHING_S = 0.3, 0.2
 _MEMORY_MIB = 300.0
 _PROMOTED = 100
+_WITHOUT_CONTENTS = "apt-ftparchive, no Contents"
 _LARGER = 10  # times as many packages show how the time grows
 
 
@@ -249,7 +250,8 @@ class _Bench:
             (extra, *_) = package_pool.generate_pool(made, count, light=True)
             with tempfile.TemporaryDirectory(dir=self.base) as name:
                 ours = Ours(Path(name) / "ours", self.source, self.home, self.fingerprint)
-                peer = FtpArchive(Path(name) / "peer", self.home, self.fingerprint)
+                # The time of apt 2.6 for Contents grows faster than the pool: at 100,000 packages it is over half an hour.
+                peer = FtpArchive(Path(name) / "peer", self.home, self.fingerprint, contents=False)
                 peer.prepare()
                 for target in (ours.base / "repo/pool", peer.base / "pool"):
                     self._link(target, made)
@@ -259,12 +261,12 @@ class _Bench:
         for title, own, theirs in (("all from nothing", 0, 1), ("add one", 2, 3)):
             rows += [
                 BenchRow(
-                    f"{counts[1]} packages: {title}", large[own].cpu_s, "apt-ftparchive", large[theirs].cpu_s, "s"
+                    f"{counts[1]} packages: {title}", large[own].cpu_s, _WITHOUT_CONTENTS, large[theirs].cpu_s, "s"
                 ),
                 BenchRow(
                     f"times as long as with {counts[0]}",
                     large[own].cpu_s / small[own].cpu_s,
-                    "apt-ftparchive",
+                    _WITHOUT_CONTENTS,
                     large[theirs].cpu_s / small[theirs].cpu_s,
                     "x",
                 ),

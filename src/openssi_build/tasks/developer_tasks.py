@@ -52,7 +52,7 @@ def fuzz(project: Project, part: str = "repository", times: int = -1, seed: int 
     },
 )
 def bench(project: Project, part: str = "repo", packages: int = 10_000, times: int = 3) -> None:
-    """Measure a part against its peers (bench repo; 5 minutes)."""
+    """Measure a part against its peers (bench repo; 20 minutes)."""
     from openssi_build.bench.parts import run_bench
 
     run_bench(project, part, packages=packages, times=times)
