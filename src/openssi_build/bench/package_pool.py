@@ -126,13 +126,14 @@ def make_deb(control: str, content: Mapping[str, bytes], suffix: str = ".xz") ->
 
 def write_dsc(source: str, version: str, binaries: Sequence[str], directory: Path) -> Path:
     """Write a source package into ``directory`` and return its .dsc."""
-    upstream, _, revision = version.rpartition(":")[2].partition("-")
+    full = version.rpartition(":")[2]
+    upstream = full.partition("-")[0]
     tree = f"{source}-{upstream}"
     parts = {
         f"{source}_{upstream}.orig.tar.xz": compress_member(
             make_tar({f"{tree}/README": f"{source}\n".encode() * 50}), ".xz"
         ),
-        f"{source}_{upstream}-{revision}.debian.tar.xz": compress_member(
+        f"{source}_{full}.debian.tar.xz": compress_member(
             make_tar({"debian/source/format": b"3.0 (quilt)\n", "debian/rules": b"#!/usr/bin/make -f\n%:\n\tdh $@\n"}),
             ".xz",
         ),
@@ -157,7 +158,7 @@ def write_dsc(source: str, version: str, binaries: Sequence[str], directory: Pat
         text += [f" {hashlib.new(algorithm, data).hexdigest()} {len(data)} {name}" for name, data in content.items()]
     for name, data in parts.items():
         (directory / name).write_bytes(data)
-    path = directory / f"{source}_{upstream}-{revision}.dsc"
+    path = directory / f"{source}_{full}.dsc"
     path.write_text("\n".join(text) + "\n")
     return path
 
