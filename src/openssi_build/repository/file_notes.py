@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,4 +41,7 @@ def read_note_lines(path: Path) -> list[str]:
 
 def write_note_lines(path: Path, lines: Iterable[str]) -> None:
     """Write ``lines`` of format_note() to ``path``; raises OSError."""
-    files.write_file(path, os.fsencode("\n".join(lines)), durable=False)
+    rest = iter(lines)
+    with files.replace_file(path, durable=False) as stream:
+        while some := list(islice(rest, 1000)):
+            stream.write(os.fsencode("\n".join([*some, ""])))

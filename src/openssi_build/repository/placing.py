@@ -6,6 +6,7 @@ import json
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
+from itertools import chain, starmap
 from pathlib import Path
 
 from openssi.core import files
@@ -26,6 +27,7 @@ class PoolFiles:
 
     def __init__(self, tables: Mapping[str, IndexTable], notes: Path | None = None) -> None:
         self._notes = set(read_note_lines(notes)) if notes else set()
+        self._added: dict[str, FileNote] = {}  # as lines, 100,000 would take 20 MiB more
         self._by_chunk: dict[str, dict[str, str]] = {}  # suites share most of their chunks
         self.digests = self.select(tables)  # SHA256 by path
 
@@ -66,11 +68,11 @@ class PoolFiles:
     def add(self, path: str, note: FileNote) -> None:
         """Take in a file that is about to be published."""
         self.digests[path] = note.sha256
-        self._notes.add(format_note(path, note))
+        self._added[path] = note
 
     def save_notes(self, path: Path) -> None:
         """Write the notes to ``path``; raises OSError."""
-        write_note_lines(path, self._notes)
+        write_note_lines(path, chain(self._notes, starmap(format_note, self._added.items())))
 
 
 def place_files(
