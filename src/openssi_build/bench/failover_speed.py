@@ -104,9 +104,9 @@ def _start(members: SmallMembers) -> int:
     for machine in machines:
         machine.wait(r"WRITTEN \d-50\.", _LIMIT_S)
     server = next(number for number in members.disks if SERVES in members.lab.machines[number].text)
-    if members.disks[1] != members.disks[2]:
-        while "both copies of the root are equal" not in members.lab.machines[server].text:  # before or after that
-            members.lab.machines[server].wait("WRITTEN ", _LIMIT_S)
+    equal, machine = "both copies of the root are equal", members.lab.machines[server]
+    if members.disks[1] != members.disks[2] and equal not in machine.text:  # it may have come before the files
+        machine.wait(equal, _LIMIT_S)
     return server
 
 

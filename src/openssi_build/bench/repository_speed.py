@@ -250,7 +250,7 @@ class _Bench:
             (extra, *_) = package_pool.generate_pool(made, count, light=True)
             with tempfile.TemporaryDirectory(dir=self.base) as name:
                 ours = Ours(Path(name) / "ours", self.source, self.home, self.fingerprint)
-                # The time of apt 2.6 for Contents grows faster than the pool: at 100,000 packages it is over half an hour.
+                # The time of apt 2.6 for Contents grows faster than the pool: at 100,000 packages it had not ended after 28 minutes.
                 peer = FtpArchive(Path(name) / "peer", self.home, self.fingerprint, contents=False)
                 peer.prepare()
                 for target in (ours.base / "repo/pool", peer.base / "pool"):

@@ -69,7 +69,7 @@ def stanza_files(stanza: bytes) -> list[tuple[str, int, str]]:
 
 
 def list_indexed_files(text: bytes) -> dict[str, str]:
-    """Return the SHA256 by path that stanza_files() has for every stanza of ``text``, an index of our own making, in a fifth of the time."""
+    """Return the SHA256 by path that stanza_files() has for every stanza of ``text``, an index of our own making, by one search."""
     listed = _BINARY_ENDS.findall(text.decode("latin-1"))
     if len(listed) == text.count(b"\n\n"):
         return dict(listed)

@@ -122,7 +122,7 @@ class ChunkStore:
 
 
 def _write_entry(path: str, content: bytes) -> None:
-    """Write a file of the store in place, in half the time of a rename: one that is cut off counts as damaged."""
+    """Write a file of the store in place, without a rename: one that is cut off counts as damaged."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)  # noqa: PTH108 - it may be a link, or another user's
     try:
