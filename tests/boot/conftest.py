@@ -10,6 +10,7 @@ import pytest
 from support.network_boots import CARDS, FLAVOURS, NODES, Made
 from support.tools import needs
 
+from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi.netboot import media
 from openssi.netboot.network import Network, derive_network
 from openssi_build.boot import netboot_images
@@ -61,13 +62,15 @@ def make_netboot(project: Project, cache: Path, tmp_path_factory: pytest.TempPat
 def served(make_netboot: Callable[..., Made]) -> Made:
     """The tree for a real dnsmasq, with HTTP."""
     needs("dnsmasq", "ip", "unshare", "busybox")
-    return make_netboot(derive_network(TAP, "10.9.0.1/24", arguments="console=ttyS0,115200"))
+    return make_netboot(derive_network(TAP, "10.9.0.1/24", arguments=f"console=ttyS0,115200 {GUEST_ARGUMENTS}"))
 
 
 @pytest.fixture(scope="session")
 def slirp(make_netboot: Callable[..., Made]) -> Made:
     """The tree for qemu's own server, which has no HTTP."""
-    return make_netboot(derive_network("eth0", "10.9.0.1/24", arguments="console=ttyS0,115200", http=False))
+    return make_netboot(
+        derive_network("eth0", "10.9.0.1/24", arguments=f"console=ttyS0,115200 {GUEST_ARGUMENTS}", http=False)
+    )
 
 
 @pytest.fixture

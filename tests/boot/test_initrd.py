@@ -17,7 +17,7 @@ from support.nfs_server import TIMEOUT
 from support.tools import exhaustive_except, needs
 
 from openssi.core import run
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import assembly, codecs, cpio
 from openssi.kernel.modules import normalize_module_name
 from openssi_build.boot import initrd_images, qualified_kernels
@@ -108,7 +108,7 @@ def boot(kernel: qualified_kernels.QualifiedKernel, tmp_path: Path) -> Iterator[
         argv: Sequence[str] = [
             *qemu_command("node", memory_mib=384),
             "-kernel", str(kernel.vmlinuz), "-initrd", str(image),
-            "-append", f"console=ttyS0 quiet loglevel=6 {arguments}", *devices,
+            "-append", f"console=ttyS0 {GUEST_ARGUMENTS} quiet loglevel=6 {arguments}", *devices,
         ]  # fmt: skip
         machines.append(Machine("node", argv, tmp_path))
         machines[-1].start()

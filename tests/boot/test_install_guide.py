@@ -19,6 +19,7 @@ from support.waiting import eventually
 
 from openssi.cluster import first_node
 from openssi.core import run
+from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build.lab import disk_image, guide, machines, watch
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.walk import BOOT_S, PROMPT
@@ -265,6 +266,7 @@ def test_both_nodes_see_the_same_cluster_and_the_same_files(walk: Tour) -> None:
     assert [len(numbers) for numbers in ids] == [1, 1]
     assert ids[0] != ids[1]
     assert "2" in walk.lines("clusternode_num", on=2)
+    assert GUEST_ARGUMENTS in walk.ok("cat /proc/cmdline", on=2).split()  # from the first node's, by ssi-create
     # A file that a program puts in the place of a link becomes the node's own, though the init node serves the file.
     walk.ok("sed -i s/beta/gamma/ /etc/nodename", on=2)
     walk.until("test -L /etc/nodename && cat /cluster/node2/etc/nodename", r"^gamma", BOOT_S)

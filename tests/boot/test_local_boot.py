@@ -19,7 +19,7 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.core import run
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import Machine
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine
 from openssi.netboot import kernel_images
 from openssi_build.lab import disk_image
 from openssi_build.lab.isolated_server import BootServer, netdev_words
@@ -46,7 +46,7 @@ class Kernels:
         node = Node(ROW.number, ROW.ip, ROW.mac, "P", bootdev="/dev/vdb1")
         settings = ClusterSettings(
             interconnect="10.9.0.0/24", service_address="10.9.0.1", pool=("10.9.0.192", "10.9.0.254"),
-            interface="eth0", kernel_arguments="console=ttyS0,115200",
+            interface="eth0", kernel_arguments=f"console=ttyS0,115200 {GUEST_ARGUMENTS}",
         )  # fmt: skip
         images = kernel_images.find_kernel_images(self.tree)
         text = localboot.grub_configuration(Cluster(self.tree, "lab", (first, node), settings), node, images)

@@ -14,7 +14,7 @@ from support import package_chroot
 from support.tools import ROOT, needs
 from support.waiting import PATIENCE_S
 
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import assembly, failover_layer
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
@@ -137,7 +137,7 @@ def test_a_node_without_its_key_cannot_write_and_resets_itself(project: Project,
     argv = [
         *qemu_command("node", memory_mib=384), "-action", "reboot=shutdown",
         "-kernel", str(kernel.vmlinuz), "-initrd", str(image),
-        "-append", "console=ttyS0 quiet loglevel=6 ssi.root=UUID=0e57fc0c",
+        "-append", f"console=ttyS0 {GUEST_ARGUMENTS} quiet loglevel=6 ssi.root=UUID=0e57fc0c",
     ]  # fmt: skip
     with Machine("node", argv, tmp_path) as machine:
         machine.wait("this node may not write to the root's disk any more: reset", PATIENCE_S)

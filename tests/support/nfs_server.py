@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import assembly, codecs, cpio
 from openssi.kernel.modules import find_kernel_modules
 from openssi_build.boot import qualified_kernels
@@ -115,7 +115,7 @@ def running(
     near, far = directory / "near", directory / "far"
     argv = [
         *qemu_command("server", memory_mib=512),
-        "-kernel", str(kernel.vmlinuz), "-initrd", str(image), "-append", "console=ttyS0 quiet",
+        "-kernel", str(kernel.vmlinuz), "-initrd", str(image), "-append", f"console=ttyS0 {GUEST_ARGUMENTS} quiet",
         "-netdev", _cable(near, far),
         "-device", "virtio-net-pci,netdev=net,romfile=",
     ]  # fmt: skip

@@ -45,7 +45,7 @@ def main(argv: Sequence[str]) -> int:
     asks = prompt.at_console() and not options.yes
     if asks:
         given = _ask(root, Console(), given, list_cards)
-    given = answers.merge_answers(Answers(kernel_arguments=_consoles(root)), given)
+    given = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), given)
     complete = answers.check_answers(given, list_cards(), _resolved(root, given))
     problems = obstacles.find_obstacles(complete) if root == Path("/") else []
     print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
@@ -167,12 +167,11 @@ def _ask(root: Path, console: Console, given: Answers, list_cards: Callable[[], 
     return answers.merge_answers(before, answers.merge_answers(given, asked))
 
 
-def _consoles(root: Path) -> str:
-    """Return the console= arguments of this machine's kernel: nodes with serial consoles have them all alike."""
-    path = Path("/proc/cmdline")
-    if root != Path("/") or not path.exists():
-        return ""
-    return " ".join(word for word in path.read_text().split() if word.startswith("console="))
+def _inherited_arguments(root: Path) -> str:
+    """Return the arguments of this machine's kernel that its like need too: serial consoles, an emulated timer."""
+    path = root / "proc/cmdline"
+    words = path.read_text().split() if path.exists() else []
+    return " ".join(word for word in words if word.startswith("console=") or word == "no_timer_check")
 
 
 def _before(root: Path) -> Answers:

@@ -24,6 +24,9 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
 
+# For the kernel of every machine. It panics unless its timer ticks within 50 ms ("IO-APIC + timer doesn't work"), and
+# on a busy host qemu's thread for timers waits longer. Under KVM the kernel skips that check by itself.
+GUEST_ARGUMENTS = "no_timer_check"
 _PROBE_S = 10.0
 _PROBE_CPU_S = 2.0  # ten times what the firmware takes, on a busy machine too: it is processor time
 _START_S = 120.0  # for qemu to open its sockets, on a loaded machine too

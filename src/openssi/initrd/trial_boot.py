@@ -12,7 +12,7 @@ from openssi.core import run
 from openssi.core.addresses import boot_entry_name
 from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 
 # qemu's name of the card and its module. tulip and usb-net are left out: no driver of Debian's kernel works with them.
 CARDS = {
@@ -56,11 +56,12 @@ def emulated_cards(modules: set[str]) -> dict[str, str]:
 
 def trial_boot_command(kernel: Path, image: Path, card: str) -> list[str | Path]:
     """Return the qemu command that boots ``image`` with one ``card`` on qemu's user network."""
+    node = f"BOOTIF={boot_entry_name(_MAC)} ssi.node=1 ssi.server=192.0.2.1"
     return [
         *qemu_command(f"verify-{card}", memory_mib=512),
         "-kernel", kernel,
         "-initrd", image,
-        "-append", f"console={host_architecture().console} BOOTIF={boot_entry_name(_MAC)} ssi.node=1 ssi.server=192.0.2.1",
+        "-append", f"console={host_architecture().console} {GUEST_ARGUMENTS} {node}",
         "-netdev", "user,id=net,restrict=on",
         "-device", f"{card},netdev=net,mac={_MAC},romfile=",
     ]  # fmt: skip

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import Machine, find_accelerator, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, find_accelerator, qemu_command
 from openssi.kernel.modules import Modules, find_kernel_modules
 from openssi_build.bench.measure import BenchRow, Sample, measure_interleaved, measure_once, median_cpu, print_rows
 from openssi_build.boot import initrd_images, qualified_kernels
@@ -217,7 +217,7 @@ def _four_cards(peers: _Peers, directory: Path) -> float:
     argv = [
         *qemu_command("cards", memory_mib=768, graphics=False), *clock, "-S",
         "-kernel", str(directory / "vmlinuz"), "-initrd", str(peers.chroot.path / _SCRATCH / "ours.img"),
-        "-append", f"console={host_architecture().console} ssi.node=1",
+        "-append", f"console={host_architecture().console} {GUEST_ARGUMENTS} ssi.node=1",
     ]  # fmt: skip
     for number in range(3):
         argv += ["-device", f"e1000,id=card{number},romfile="]
@@ -236,7 +236,7 @@ def _boot(peers: _Peers, directory: Path, image: str, arguments: str, lease: str
     files.write_file(
         directory / "boot.ipxe",
         "#!ipxe\n"
-        f"kernel vmlinuz initrd=initrd.img console={host_architecture().console} {arguments}\n"
+        f"kernel vmlinuz initrd=initrd.img console={host_architecture().console} {GUEST_ARGUMENTS} {arguments}\n"
         "initrd initrd.img\necho HANDING OVER\nboot\n",
         durable=False,
     )

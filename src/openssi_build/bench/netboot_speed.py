@@ -12,7 +12,7 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi.core.platforms import host_architecture
-from openssi.core.qemu import qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, qemu_command
 from openssi.netboot import loaders, sync, tftp_tree
 from openssi.netboot.kernel_images import KernelImage
 from openssi.netboot.network import derive_network
@@ -114,7 +114,7 @@ def _debian(project: Project, kernel: qualified_kernels.QualifiedKernel, work: P
 
 
 def _serve(directory: Path, image: KernelImage, packages: Path) -> BootServer:
-    on = derive_network(TAP, "10.9.0.1/24", arguments=f"console={host_architecture().console},115200")
+    on = derive_network(TAP, "10.9.0.1/24", arguments=f"console={host_architecture().console},115200 {GUEST_ARGUMENTS}")
     plan = tftp_tree.plan_tftp_tree(on, [_MeasuredNode()], [image], loaders.find_loaders(packages))
     sync.sync_tftp_tree(directory / "tree", plan)
     return BootServer(on, directory / "tree", directory / "server")

@@ -16,7 +16,7 @@ from typing import Self
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
-from openssi.core.qemu import Machine, qemu_command
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 from openssi_build import keep
 from openssi_build.lab import processes
 from openssi_build.lab.processes import LabState, RunningMachine
@@ -27,7 +27,7 @@ FLOPPY = "netboot-*/current/images/etherboot.dsk"  # below the component's direc
 _READY_S = 120  # for a helper to be ready, on a loaded machine too
 # For the kernel of an emulated machine. tcg translates a program again wherever it is loaded, and each branch that a mitigation
 # hides: without both, a program starts in half the time.
-TCG_ARGUMENTS = "norandmaps mitigations=off"
+TCG_ARGUMENTS = f"{GUEST_ARGUMENTS} norandmaps mitigations=off"
 HOST = "10.0.2.2"  # how a guest reaches this machine's loopback through qemu's user network
 
 
