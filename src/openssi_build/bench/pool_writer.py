@@ -23,7 +23,10 @@ def find_debs(pool: Path) -> list[str]:
 
 
 def index_pool(pool: Path, output: Path) -> None:
-    """Write the stanzas of Packages of all .debs below ``pool``, sorted, to ``output``."""
+    """Write the stanzas of Packages of all .debs below ``pool``, sorted, to ``output``.
+
+    Like apt-ftparchive packages, it reads the control file and hashes the whole; a publish also unpacks both members to their ends.
+    """
     from openssi_build.repository.pool import read_deb, without_garbage_collection
     from openssi_build.repository.workers import map_in_workers
 

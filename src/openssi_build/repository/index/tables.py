@@ -40,7 +40,8 @@ def _line_key(line: bytes) -> bytes:
 
 # Chunks are small, so that a change of many packages compresses little again: 100 packages of 10,000 in a seventh of the time of
 # effort 4 on 512 KiB. That would make an index of 10,000 packages a quarter smaller; one of 20 packages is one chunk anyway.
-STANZAS = TableForm(_split_stanzas, _stanza_key, 32 << 10, effort=3)
+# Effort 3 takes xz a third longer, for 2 % of the size.
+STANZAS = TableForm(_split_stanzas, _stanza_key, 32 << 10, effort=2)
 # The paths of one package are far apart, so many chunks change with it; and few clients fetch Contents.
 CONTENTS = TableForm(_split_lines, _line_key, 32 << 10, effort=1)
 # Part of the cache's name: with a cache of other cuts, the indexes would differ from those of a publish without cache.
