@@ -25,7 +25,7 @@ from openssi_build.publish.publisher import read_kept_inreleases
 from openssi_build.publish.signed_snapshots import open_snapshot
 from openssi_build.publish.tree import read_tree
 from openssi_build.repository import plan, retired, snapshots
-from openssi_build.repository.formats import control, own_stanzas, release
+from openssi_build.repository.formats import deb822, own_stanzas, release
 from openssi_build.repository.formats.release import FUTURE_S, ListedFile
 from openssi_build.repository.freshness import Allowed, check_newest, read_published_states
 from openssi_build.repository.image_versions import SUMS
@@ -180,7 +180,7 @@ class _Signing:
             if path.endswith(f"/{SUMS}.gpg") and path not in known:
                 raise Error(f"{self.tree}: {path.removesuffix('.gpg')}: no signed Release names it", hint=_AGAIN)
         for stanza in signed.stanzas:
-            control.parse_stanza(stanza, str(self.tree))  # apt reads another name where a field is repeated
+            deb822.parse_stanza(stanza, str(self.tree))  # apt reads another name where a field is repeated
         new = signed.stanzas - self._read_signed_stanzas()  # the others were allowed when they were new
         plan.check_names(((own_stanzas.stanza_identity(stanza)[0], str(self.tree)) for stanza in new), self.names)
         withdrawn = {tuple(part.encode() for part in entry[:3]): entry for entry in newest.withdrawn}

@@ -19,7 +19,7 @@ from support.tools import needs
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi_build.bench import package_pool
-from openssi_build.repository.formats import control, deb
+from openssi_build.repository.formats import control, deb, dsc
 from openssi_build.settings import SuiteSettings
 
 pytestmark = pytest.mark.integration
@@ -104,6 +104,12 @@ def test_an_empty_relation_and_odd_spelling_reach_no_client() -> None:
     assert b"provides" not in entry.head.lower()
 
 
+@pytest.mark.parametrize("field", ["Checksum-FileSize", "Phased-Update-Percentage", "SHA512", "sha256"])
+def test_a_package_cannot_set_a_field_of_the_index(field: str) -> None:
+    plain, odd = (control.parse_deb_control(control_file(more=more).encode(), "t") for more in ("", f"{field}: 1\n"))
+    assert odd == plain
+
+
 def test_an_entry_that_apt_cannot_hold_is_refused_with_its_size() -> None:
     provides = ", ".join(f"p{number:06}" for number in range(117_000))
     with pytest.raises(Error, match=r"^one\.deb: control data: 1053\d+ bytes: apt reads at most"):
@@ -170,14 +176,21 @@ def test_a_source_that_lists_a_file_twice_is_refused(tmp_path: Path) -> None:
     source = SmallRepository(tmp_path).source("one", "1.0-1", ["one"])
     text = re.sub(rb"(?<=Checksums-Sha256:\n)( .*\n)", rb"\1\1", source.read_bytes())
     with pytest.raises(Error, match="Checksums-Sha256: a name is repeated"):
-        control.parse_dsc(text, "one.dsc")
+        dsc.parse_dsc(text, "one.dsc")
+
+
+def test_a_source_whose_entry_grows_too_large_for_apt_is_refused() -> None:
+    parts = "".join(f" {'0' * 64} 1 one_1.0.orig-{number}.tar.xz\n" for number in range(9000))
+    entry = dsc.parse_dsc(f"Source: one\nVersion: 1.0-1\nChecksums-Sha256:\n{parts}".encode(), "one.dsc")
+    with pytest.raises(Error, match=r"^one\.dsc: control data: \d+ bytes: apt reads at most"):
+        dsc.format_sources_stanza(entry, "pool/main/o/one", "one.dsc")
 
 
 @pytest.mark.parametrize("field", [b"Source: other", b"Version: 1.0-2", b"Version: 1.1-1"])
 def test_a_source_with_the_files_of_another_one_is_refused(tmp_path: Path, field: bytes) -> None:
     text = SmallRepository(tmp_path).source("one", "1.0-1", ["one"]).read_bytes()
     with pytest.raises(Error, match=r"Checksums-Sha256: one_1\.0\S+: is not valid: expected a name of"):
-        control.parse_dsc(re.sub(rb"(?m)^%s .*" % field.split()[0], field, text), "one.dsc")
+        dsc.parse_dsc(re.sub(rb"(?m)^%s .*" % field.split()[0], field, text), "one.dsc")
 
 
 def versions(site: SmallRepository, architecture: str) -> list[str]:

@@ -15,7 +15,7 @@ from debian.deb822 import Changes
 from openssi.core.errors import Error
 from openssi_build.project import Project
 from openssi_build.repository import pool
-from openssi_build.repository.formats import control, deb
+from openssi_build.repository.formats import control, deb, deb822
 
 PACKAGES = (".deb", ".ddeb", ".udeb", ".dsc")  # Ubuntu calls packages of debug symbols .ddeb
 _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
@@ -102,17 +102,16 @@ def _is_for_installer(path: Path) -> bool:
     archive, _ = pool.load_file(path)
     text = deb.read_control(archive, deb.find_members(archive, str(path))[0], str(path))
     text = text.decode("latin-1").encode()  # whether its encoding is accepted is decided later
-    return control.is_for_installer(control.parse_stanza(text, str(path)))
+    return control.is_for_installer(deb822.parse_stanza(text, str(path)))
 
 
 def _list_packages(path: Path) -> list[_Listed]:
-    """Return the packages that ``path`` is, lists or holds."""
+    """Return the packages that ``path`` is, lists or holds; one that a .changes in a directory lists is there twice."""
     if path.is_dir():
         files = sorted(file for file in path.rglob("*") if file.is_file())
         lists = [file for file in files if file.suffix == ".changes"]
         listed: list[_Listed] = [(file, changes) for changes in lists for file in _read_changes(changes, whole=False)]
-        known = {file for file, _ in listed}
-        return [*listed, *((file, None) for file in files if file.suffix in PACKAGES and file not in known)]
+        return [*listed, *((file, None) for file in files if file.suffix in PACKAGES)]
     if not path.exists():
         raise Error(f"{path}: no such file", hint=_EXPECTED)
     if path.suffix == ".changes":

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi_build.repository import pool
-from openssi_build.repository.formats import deb, own_stanzas
+from openssi_build.repository.formats import deb, deb822, own_stanzas
 from openssi_build.repository.index import tables
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.tables import has_stanzas
@@ -158,7 +158,7 @@ def refuse_essential(packages: Iterable[IncomingPackage], accepted: Collection[s
         if re.search(rb"\nEssential:\s*[Yy]", package.stanza) and name not in accepted:
             raise Error(
                 f"{package.incoming[0].origin}: {name} is Essential: every client would install it with its next upgrade",
-                hint="accept of [repository] in openssi.toml allows it",
+                hint=deb822.ACCEPT_HINT,
             )
 
 

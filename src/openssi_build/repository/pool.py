@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.repository.file_notes import FileNote, note_file
-from openssi_build.repository.formats import changelog, control, control_files, deb, own_stanzas
+from openssi_build.repository.formats import changelog, control, control_files, deb, dsc, own_stanzas
 from openssi_build.repository.workers import map_in_workers
 
 if TYPE_CHECKING:
@@ -197,14 +197,14 @@ def read_dsc(origin: str, repository: str, component: str, architectures: Sequen
     They lie beside it, or in the pool already. Raises Error when a file differs from the .dsc.
     """
     text, status = load_file(origin)
-    entry = control.parse_dsc(bytes(text), origin)
+    entry = dsc.parse_dsc(bytes(text), origin)
     digest = sha256(text).hexdigest()
     upstream = entry.version.rpartition(b":")[2].decode()
     proper = pool_directory(component, entry.package.decode())
     path = _in_pool(origin, repository) or f"{proper}/{entry.package.decode()}_{upstream}.dsc"
     incoming = [IncomingFile(origin, path, note_file(status, digest))]
     directory, _, name = path.rpartition("/")
-    listed = [control.SourceFile(name, len(text), digest, _md5(text))]
+    listed = [dsc.SourceFile(name, len(text), digest, _md5(text))]
     parts = [(_find_part(origin, repository, proper, file.name), file) for file in entry.files]
     parts += _find_buildinfos(origin, f"{repository}{proper}", entry, architectures)
     for part, file in parts:
@@ -213,25 +213,25 @@ def read_dsc(origin: str, repository: str, component: str, architectures: Sequen
             raise Error(f"{part}: size or SHA256 differs from {Path(origin).name}")
         incoming.append(IncomingFile(part, f"{directory}/{file.name}", note_file(status, file.sha256)))
         listed.append(file._replace(md5=_md5(data)))
-    stanza = control.format_sources_stanza(entry._replace(files=tuple(listed)), directory, origin)
+    stanza = dsc.format_sources_stanza(entry._replace(files=tuple(listed)), directory, origin)
     return IncomingPackage((entry.package, entry.version, b"source"), stanza, b"", b"", b"", [], tuple(incoming))
 
 
-def _find_part(dsc: str, repository: str, proper: str, name: str) -> str:
-    """Return the file ``name`` of a source: beside its .dsc, or the upstream tarball of an earlier revision in the pool.
+def _find_part(origin: str, repository: str, proper: str, name: str) -> str:
+    """Return the file ``name`` of a source: beside its .dsc ``origin``, or the upstream tarball of an earlier revision in the pool.
 
     That is in the directory ``proper``, or in the one of another component. Raises Error if there is none.
     """
-    beside = str(Path(dsc).with_name(name))
+    beside = str(Path(origin).with_name(name))
     if os.path.exists(beside):  # noqa: PTH110 - strings all over
         # uscan(1) makes the upstream tarball a link to a file beside it; load_file() refuses any other link.
         target = Path(beside).resolve()
-        return str(target) if target.parent == Path(dsc).parent.resolve() else beside
+        return str(target) if target.parent == Path(origin).parent.resolve() else beside
     _, _, place = proper.split("/", 2)
     published = [Path(repository, proper, name), *sorted(Path(repository).glob(f"pool/*/{place}/{name}"))]
     for path in filter(Path.exists, published):
         return str(path)
-    raise Error(f"{beside}: No such file or directory", hint=f"put it beside {Path(dsc).name}, which names it")
+    raise Error(f"{beside}: No such file or directory", hint=f"put it beside {Path(origin).name}, which names it")
 
 
 def _md5(data: bytes | mmap.mmap) -> str:
@@ -239,9 +239,9 @@ def _md5(data: bytes | mmap.mmap) -> str:
 
 
 def _find_buildinfos(
-    dsc: str, published: str, source: control.SourceEntry, architectures: Sequence[str]
-) -> Iterator[tuple[str, control.SourceFile]]:
-    """Yield the .buildinfo of the build of a ``dsc``, whose entry is ``source``, on each architecture, by dpkg's name for it.
+    origin: str, published: str, source: dsc.SourceEntry, architectures: Sequence[str]
+) -> Iterator[tuple[str, dsc.SourceFile]]:
+    """Yield the .buildinfo of the build of the .dsc ``origin``, whose entry is ``source``, on each architecture, by dpkg's name for it.
 
     The one that was ``published`` first stays: equal packages may be built with other versions of their tools. Raises Error for a
     new one that is not of that build.
@@ -249,13 +249,13 @@ def _find_buildinfos(
     upstream = source.version.rpartition(b":")[2].decode()
     for architecture in (*architectures, "all"):
         name = f"{source.package.decode()}_{upstream}_{architecture}.buildinfo"
-        for directory in (published, dsc.rpartition("/")[0]):
+        for directory in (published, origin.rpartition("/")[0]):
             path = f"{directory}/{name}"
             if os.path.lexists(path):
                 content, _ = load_file(path)
                 if directory != published:
-                    control.check_buildinfo(bytes(content), path, source, architecture)
-                yield path, control.SourceFile(name, len(content), sha256(content).hexdigest())
+                    dsc.check_buildinfo(bytes(content), path, source, architecture)
+                yield path, dsc.SourceFile(name, len(content), sha256(content).hexdigest())
                 break
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from openssi.core import files
 from openssi_build import client_files
 from openssi_build.repository import image_versions, plan
-from openssi_build.repository.formats import changelog, control, own_stanzas
+from openssi_build.repository.formats import changelog, deb822, own_stanzas
 from openssi_build.repository.image_versions import CURRENT, SUMS
 from openssi_build.repository.index import tables
 from openssi_build.repository.snapshot_records import Snapshot
@@ -149,7 +149,7 @@ def describe_package(name: str, stanzas: Iterable[bytes]) -> ListedPackage:
     """Return the package ``name``, of which ``stanzas`` are all versions, without its changes."""
     ordered = plan.sort_by_version(stanzas)[::-1]
     newest = ordered[0]
-    fields = control.parse_stanza(newest, name)
+    fields = deb822.parse_stanza(newest, name)
     of_source = own_stanzas.stanza_identity(newest)[2] == b"source"
     return ListedPackage(
         name,

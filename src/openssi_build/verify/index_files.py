@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from openssi.core.compression import CODECS, decompress_bytes, decompress_stream
 from openssi.core.errors import Error
-from openssi_build.repository.formats import control, own_stanzas
+from openssi_build.repository.formats import deb822, own_stanzas
 from openssi_build.repository.formats.release import ListedFile
 from openssi_build.verify import published_tree
 from openssi_build.verify.published_tree import PublishedTree
@@ -212,10 +212,10 @@ def _check_entry(stanza: bytes, where: str) -> None:
     """Raise Error if some apt or dpkg cannot read the ``stanza`` of an index."""
     if len(stanza) > _LARGEST:
         raise Error(f"{where}: an entry of {len(stanza)} bytes: apt reads at most {_LARGEST}")
-    fields = control.parse_stanza(stanza, where)
+    fields = deb822.parse_stanza(stanza, where)
     if not fields.get(b"Provides", b"x").strip():
         raise Error(f"{where}: an empty Provides: apt 2.6 cannot parse it, nor any other package then")
-    control.check_entry(fields, where)
+    deb822.check_entry(fields, where)
 
 
 def _listed_text(index: ListedFile) -> str:

@@ -1,4 +1,4 @@
-"""Reading the stanzas of Packages and Sources that `control` has made: they need no parser."""
+"""Reading the stanzas of Packages and Sources that `control` and `dsc` have made: they need no parser."""
 
 from __future__ import annotations
 

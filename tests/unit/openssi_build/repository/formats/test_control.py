@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openssi.core.errors import Error
-from openssi_build.repository.formats import control, own_stanzas
+from openssi_build.repository.formats import control, deb822, dsc, own_stanzas
 
 names = st.from_regex(r"[A-Za-z][A-Za-z0-9-]{0,8}", fullmatch=True)
 words = st.text(st.characters(codec="utf-8", exclude_categories=("C", "Z")), min_size=1, max_size=9)
@@ -20,7 +20,7 @@ def test_fields_are_those_that_python_debian_reads(stanza: dict[str, tuple[str, 
     by_name = {name.lower(): (name, value) for name, value in stanza.items()}
     lines = [f"{name}: {first}\n" + "".join(f" {line}\n" for line in more) for name, (first, more) in by_name.values()]
     text = "".join(lines).encode()
-    fields = control.parse_stanza(text, "t")
+    fields = deb822.parse_stanza(text, "t")
     expected = Deb822(text.decode())
     assert [name.decode() for name in fields] == list(expected)
     for name, value in fields.items():
@@ -43,14 +43,14 @@ def test_fields_are_those_that_python_debian_reads(stanza: dict[str, tuple[str, 
 )
 def test_what_is_no_stanza_is_refused_with_its_line(text: bytes, message: str) -> None:
     with pytest.raises(Error, match=f"^t: control data: .*{message}"):
-        control.parse_stanza(text, "t")
+        deb822.parse_stanza(text, "t")
 
 
 @pytest.mark.parametrize("name", ["../../victim", "/etc/passwd", "..", ".hidden", "a b", "-rf", "one_1.0_amd64.deb"])
 def test_a_dsc_names_no_file_but_those_of_a_source(name: str) -> None:
     text = f"Source: one\nVersion: 1.0\nChecksums-Sha256:\n {'0' * 64} 1 {name}\n"
     with pytest.raises(Error, match=f"^t: Checksums-Sha256: .*{name}"):
-        control.parse_dsc(text.encode(), "t")
+        dsc.parse_dsc(text.encode(), "t")
 
 
 BINARY = "Package: {0}\nFilename: /etc/passwd\nDescription: x\nFilename: {1}\nSize: 7\nSHA256: " + "a" * 64 + "\n\n"
