@@ -115,9 +115,9 @@ def _own(build: Build) -> str:
 
 def _derived(build: Build) -> str:
     """Build Debian's packages that we patch."""
-    made = derived.build_derived_packages(build.project, strict=build.strict)
-    build.problems.extend(made.problems)
-    return _take(build, made.files)
+    result = derived.build_derived_packages(build.project, strict=build.strict)
+    build.problems.extend(result.problems)
+    return _take(build, result.files)
 
 
 def _included(build: Build) -> str:
@@ -138,9 +138,9 @@ def _kernel(build: Build) -> str:
 
 def _netboot(build: Build) -> str:
     """Make the tftp tree and the boot media."""
-    made = netboot_images.update_netboot_images(build.project, build.signer, out=build.netboot)
-    build.images.append(netboot_images.select_images_to_publish(build.project, made))
-    return f"{len(made.paths)} files"
+    result = netboot_images.update_netboot_images(build.project, build.signer, out=build.netboot)
+    build.images.append(netboot_images.select_images_to_publish(build.project, result))
+    return f"{len(result.paths)} files"
 
 
 def _publish(build: Build) -> str:

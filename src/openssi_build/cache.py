@@ -91,8 +91,8 @@ def is_private(place: Path) -> bool:
         status = place.lstat()
     except FileNotFoundError:
         return False
-    known = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
-    return known and _is_ours(status)
+    is_usual = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    return is_usual and _is_ours(status)
 
 
 def _is_ours(status: os.stat_result) -> bool:
@@ -231,9 +231,9 @@ def make_once(
                 if os.path.lexists(place):
                     say(f"warning: {place}: differs from what was put there; making it again")
                     place.rename(Path(directory) / "spoiled")
-                made = Path(directory) / place.name
-                make(made)
-                made.rename(place)
+                draft = Path(directory) / place.name
+                make(draft)
+                draft.rename(place)
     return place
 
 

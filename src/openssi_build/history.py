@@ -79,14 +79,14 @@ def _describe_package(change: PackageChange) -> dict[str, str]:
 def find_previous_snapshot(repo: Path, suite: str = "") -> int:
     """Return the number of the newest snapshot whose packages or boot images differ from the public one; Error if none.
 
-    With ``suite`` only those of this suite count. What was withdrawn since is no difference: it does not come back.
+    With ``suite`` only those of this suite count. Packages that were withdrawn since are no difference: they do not come back.
     """
-    known = read_snapshots(repo)
-    if not known:
+    records = read_snapshots(repo)
+    if not records:
         raise _unpublished(repo)
-    withdrawn = {entry[:2] for entry in known[-1].withdrawn}
+    withdrawn = {entry[:2] for entry in records[-1].withdrawn}
     differences: set[tuple[str, ...]] = set()  # between the public snapshot and the older one
-    for older, newer in reversed(list(pairwise(known))):
+    for older, newer in reversed(list(pairwise(records))):
         if suite:
             differs = _read_contents(repo, older, suite) != _read_contents(repo, newer, suite)
         else:

@@ -74,6 +74,7 @@ def sign_repository(
 ) -> None:
     """Sign the newest snapshot in DIRECTORY of the checkout ``root`` and replace out/repo by the result.
 
+    It takes no Project: the machine that signs has only Python and GnuPG.
     First everything that the signatures will vouch for is checked; raises Error, with nothing signed, for a file that is not as its
     Release says, and, with ``second``, the LIST of a second build, for one that the two builds made differently.
     """
@@ -133,8 +134,8 @@ def _compare_builds(tree: Path, second: Path) -> None:
 
 def _check_descent(tree: Path, repo: Path) -> None:
     """Raise Error unless ``repo`` is empty or as it was when ``tree`` was made from it."""
-    for path, known in read_kept_inreleases(tree).items():
-        if (repo / path).exists() and (repo / path).read_bytes() not in known:
+    for path, old_texts in read_kept_inreleases(tree).items():
+        if (repo / path).exists() and (repo / path).read_bytes() not in old_texts:
             raise Error(f"{repo}: has changed since {tree} was built", hint="inv build-repo --unsigned")
 
 
@@ -175,9 +176,11 @@ class _Signing:
             self._check_plain_indexes(text, newest.directory, prefix)
         signed = open_snapshot(self.tree, newest.number, releases, str(self.tree))
         # Beside a snapshot of a revoked key there may be others, whose text has not been checked.
-        known = {f"{place}/{version}/images/{SUMS}.gpg" for place, of in signed.images.items() for version in of}
+        sum_signatures = {
+            f"{place}/{version}/images/{SUMS}.gpg" for place, of in signed.images.items() for version in of
+        }
         for path in signatures:
-            if path.endswith(f"/{SUMS}.gpg") and path not in known:
+            if path.endswith(f"/{SUMS}.gpg") and path not in sum_signatures:
                 raise Error(f"{self.tree}: {path.removesuffix('.gpg')}: no signed Release names it", hint=_AGAIN)
         for stanza in signed.stanzas:
             deb822.parse_stanza(stanza, str(self.tree))  # apt reads another name where a field is repeated
@@ -260,12 +263,12 @@ class _Signing:
             prefix, listed, suite, self.settings, self.signer, date=newest.date, valid_until=newest.valid_until,
             record=fields.get(release.RECORD_FIELD, ""),
         )  # fmt: skip
-        known = {*tables.index_layout(self.settings), *tables.suite_layout(suite)}
+        index_paths = {*tables.index_layout(self.settings), *tables.suite_layout(suite)}
         others = [
             path
             for path in (f"{prefix}{name}" for name in listed)
-            if path not in known
-            and not (path.rpartition(".")[0] in known and path.rpartition(".")[2] in self.settings.compress)
+            if path not in index_paths
+            and not (path.rpartition(".")[0] in index_paths and path.rpartition(".")[2] in self.settings.compress)
             and not path.endswith(f"/images/{SUMS}")
         ]
         if text.text + b"\n" != expected or others:

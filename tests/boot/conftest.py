@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, FLAVOURS, NODES, Made
+from support.network_boots import CARDS, FLAVOURS, NODES, NetbootDirectory, describe_flavours
 from support.tools import needs
 
 from openssi.core.qemu import GUEST_ARGUMENTS
@@ -20,20 +20,10 @@ from openssi_build.settings import InitrdSettings, SigningSettings
 from openssi_build.signing import signers
 
 
-def _describe_flavours(root: Path, tree: Path) -> Path:
-    """Return the new directory ``tree``: the checkout ``root``, with descriptions of the kernels of FLAVOURS too."""
-    (tree / "kernels").mkdir(parents=True)
-    for path in (*root.iterdir(), *(root / "kernels").iterdir()):
-        if path.name != "kernels":
-            (tree / path.relative_to(root)).symlink_to(path)
-    for flavour in FLAVOURS.values():
-        description = f'package = "linux-image-{flavour}-amd64"\nsuite = "trixie"\narchitecture = "amd64"\n'
-        (tree / f"kernels/{flavour}.toml").write_text(description)
-    return tree
-
-
 @pytest.fixture(scope="session")
-def make_netboot(project: Project, cache: Path, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., Made]:
+def make_netboot(
+    project: Project, cache: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Callable[..., NetbootDirectory]:
     """Return the maker of netboot directories: drivers for every card, entries for NODES, the kernels of FLAVOURS."""
     needs("qemu-system-x86_64", "gpg", "mcopy", "xorriso")
     with_drivers = tuple(dict.fromkeys(CARDS.values()))
@@ -43,30 +33,30 @@ def make_netboot(project: Project, cache: Path, tmp_path_factory: pytest.TempPat
         InitrdSettings(flavour, kernel=flavour, drivers=(CARDS[name],), nodes=(NODES[name].number,))
         for name, flavour in FLAVOURS.items()
     ]
-    tree = _describe_flavours(project.root, tmp_path_factory.mktemp("flavours") / "tree")
+    tree = describe_flavours(project.root, tmp_path_factory.mktemp("flavours") / "tree")
     project = replace(project, root=tree, settings=replace(settings, initrd=(plain, *others)))
 
-    def make(on: Network) -> Made:
+    def make(on: Network) -> NetbootDirectory:
         out = tmp_path_factory.mktemp("netboot")
         with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
             netboot_images.update_netboot_images(project, signer, out=out, on=on, nodes=list(NODES.values()))
             keyring = out / "keyring.gpg"
             keyring.write_bytes(signer.public_keys())
         loaders = netboot_images.fetch_loaders(project)
-        return Made(out, on, keyring, media.find_medium_parts(loaders.tree))
+        return NetbootDirectory(out, on, keyring, media.find_medium_parts(loaders.tree))
 
     return make
 
 
 @pytest.fixture(scope="session")
-def served(make_netboot: Callable[..., Made]) -> Made:
+def served(make_netboot: Callable[..., NetbootDirectory]) -> NetbootDirectory:
     """The tree for a real dnsmasq, with HTTP."""
     needs("dnsmasq", "ip", "unshare", "busybox")
     return make_netboot(derive_network(TAP, "10.9.0.1/24", arguments=f"console=ttyS0,115200 {GUEST_ARGUMENTS}"))
 
 
 @pytest.fixture(scope="session")
-def slirp(make_netboot: Callable[..., Made]) -> Made:
+def slirp(make_netboot: Callable[..., NetbootDirectory]) -> NetbootDirectory:
     """The tree for qemu's own server, which has no HTTP."""
     return make_netboot(
         derive_network("eth0", "10.9.0.1/24", arguments=f"console=ttyS0,115200 {GUEST_ARGUMENTS}", http=False)
@@ -74,7 +64,7 @@ def slirp(make_netboot: Callable[..., Made]) -> Made:
 
 
 @pytest.fixture
-def server(served: Made, tmp_path: Path) -> BootServer:
+def server(served: NetbootDirectory, tmp_path: Path) -> BootServer:
     """dnsmasq and HTTP as a node has them, for one machine."""
     made = BootServer(served.on, served.tree, tmp_path)
     made.prepare(list(NODES.values()))

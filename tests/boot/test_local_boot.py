@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.network_boots import NODES, TIMEOUT, Made, card, machine, uefi, up
+from support.network_boots import NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
 from support.tools import exhaustive_except, needs
 
 from openssi.cluster import localboot
@@ -107,7 +107,9 @@ def refused(debian: Machine, device: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def maker(project: Project, served: Made, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) -> Maker:
+def maker(
+    project: Project, served: NetbootDirectory, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Maker:
     needs("mmdebstrap", "debugfs")
     directory = tmp_path_factory.mktemp("debian")
     boot = directory / "payload/boot"

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.network_boots import NO_IPV6, NODES, TIMEOUT, Made, card, machine, uefi, up
+from support.network_boots import NO_IPV6, NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
 from support.tools import exhaustive_except
 from support.waiting import eventually
 
@@ -98,7 +98,9 @@ def too_long_to_arrive(path: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("name", exhaustive_except(WAYS, "grub", "ipxe"))
-def test_a_missing_kernel_is_reported_and_requested_again(name: str, served: Made, server: BootServer) -> None:
+def test_a_missing_kernel_is_reported_and_requested_again(
+    name: str, served: NetbootDirectory, server: BootServer
+) -> None:
     way = WAYS[name]
     server.prepare(list(NODES.values()), ipxe=way.ipxe)
     kernel = served.find_image("vmlinuz")
@@ -113,7 +115,9 @@ def test_a_missing_kernel_is_reported_and_requested_again(name: str, served: Mad
 
 
 @pytest.mark.parametrize("loaders", exhaustive_except(["pxelinux", "grub ipxe"], "pxelinux"))  # they wait side by side
-def test_a_server_that_dies_half_way_is_reported_and_tried_again(loaders: str, served: Made, tmp_path: Path) -> None:
+def test_a_server_that_dies_half_way_is_reported_and_tried_again(
+    loaders: str, served: NetbootDirectory, tmp_path: Path
+) -> None:
     initrd = served.find_image("initrd")
     with ExitStack() as stack:
         waiting = {}
@@ -142,7 +146,7 @@ def test_a_server_that_dies_half_way_is_reported_and_tried_again(loaders: str, s
 
 @pytest.mark.parametrize("how", ["cut", "silent"])
 def test_a_web_server_that_dies_half_way_is_reported_and_tftp_takes_over(
-    how: str, served: Made, tmp_path: Path
+    how: str, served: NetbootDirectory, tmp_path: Path
 ) -> None:
     way = WAYS["ipxe"]
     server = BootServer(replace(served.on, http=False), served.tree, tmp_path)

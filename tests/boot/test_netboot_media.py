@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, NODES, TIMEOUT, Made, card, machine, up, without_dhcp
+from support.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up, without_dhcp
 from support.tools import exhaustive_except
 
 from openssi.core.qemu import Machine
@@ -30,7 +30,7 @@ def iso(image: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("name", exhaustive_except(CARDS, "ne2k_pci"))
-def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: Made, tmp_path: Path) -> None:
+def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: NetbootDirectory, tmp_path: Path) -> None:
     row = NODES[name]
     net = ["-netdev", f"user,id=net,restrict=on,tftp={slirp.tree},bootfile=pxelinux.0"]
     argv = machine(name, *floppy(slirp.directory / media.FLOPPY), *net, *card(name, row.mac, "romfile="))
@@ -42,7 +42,9 @@ def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: Made, tmp_
 @pytest.mark.parametrize(
     ("kind", "words"), [(media.USB, usb), (media.ISO, iso), (media.ISO, usb)], ids=["usb", "iso", "iso-stick"]
 )
-def test_usb_stick_and_cd_boot_a_bios_machine(kind: str, words: object, served: Made, server: BootServer) -> None:
+def test_usb_stick_and_cd_boot_a_bios_machine(
+    kind: str, words: object, served: NetbootDirectory, server: BootServer
+) -> None:
     row = NODES["two cards"]
     first, second = row.mac.split(",")
     devices: Sequence[str] = words(served.directory / kind)  # type: ignore[operator]
@@ -52,7 +54,9 @@ def test_usb_stick_and_cd_boot_a_bios_machine(kind: str, words: object, served: 
         node.wait(up(replace(row, mac=first)), TIMEOUT)
 
 
-def test_a_medium_with_an_identity_needs_no_dhcp(served: Made, server: BootServer, root: Path, tmp_path: Path) -> None:
+def test_a_medium_with_an_identity_needs_no_dhcp(
+    served: NetbootDirectory, server: BootServer, root: Path, tmp_path: Path
+) -> None:
     row = NODES["e1000"]
     identity = MediumIdentity(row.mac, f"{row.ip}/24", "10.9.0.1", number=row.number)
     (image,) = media.make_boot_media(tmp_path, served.parts, identity, kinds=(media.FLOPPY,))

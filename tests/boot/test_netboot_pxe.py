@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, FLAVOURS, NODES, TIMEOUT, Made, card, machine, up
+from support.network_boots import CARDS, FLAVOURS, NODES, TIMEOUT, NetbootDirectory, card, machine, up
 from support.tools import exhaustive_except
 
 from openssi_build.lab.isolated_server import BootServer, netdev_words
@@ -26,7 +26,7 @@ def test_a_node_boots_by_pxe(name: str, server: BootServer) -> None:
 
 
 def test_lpxelinux_takes_all_by_http_on_the_second_card_of_a_node_with_two_switches(
-    served: Made, tmp_path: Path
+    served: NetbootDirectory, tmp_path: Path
 ) -> None:
     server = BootServer(served.on, served.tree, tmp_path)
     server.prepare(list(NODES.values()), bios="lpxelinux.0", ipxe=False)
@@ -41,7 +41,7 @@ def test_lpxelinux_takes_all_by_http_on_the_second_card_of_a_node_with_two_switc
 
 
 def test_a_machine_without_entry_says_its_address_and_goes_on_when_it_is_added(
-    served: Made, server: BootServer
+    served: NetbootDirectory, server: BootServer
 ) -> None:
     mac = "52:54:00:09:00:77"
     entry = served.tree / "ssi/01-52-54-00-09-00-77"

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.network_boots import NO_IPV6, NODES, TIMEOUT, Made, card, machine, uefi, up, without_dhcp
+from support.network_boots import NO_IPV6, NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up, without_dhcp
 from support.tools import exhaustive_except
 
 from openssi.core.errors import Error
@@ -115,20 +115,24 @@ MEDIA = pytest.mark.parametrize("kind", exhaustive_except([media.USB, media.ISO]
 
 
 @MEDIA
-def test_a_stick_boots_a_uefi_machine(kind: str, served: Made, server: BootServer) -> None:
+def test_a_stick_boots_a_uefi_machine(kind: str, served: NetbootDirectory, server: BootServer) -> None:
     with server.machine("medium", booted(server, *stick(served.directory / kind), medium=True)) as node:
         node.wait(up(NODES["virtio-net-pci"]), TIMEOUT)
 
 
 @MEDIA
-def test_a_medium_under_secure_boot_says_why_it_finds_no_card(kind: str, served: Made, server: BootServer) -> None:
+def test_a_medium_under_secure_boot_says_why_it_finds_no_card(
+    kind: str, served: NetbootDirectory, server: BootServer
+) -> None:
     # This firmware starts a network card only when it boots from it, and iPXE, which has drivers, is refused.
     argv = booted(server, *stick(served.directory / kind), secure=True, medium=True)
     with server.machine("medium", argv) as node:
         node.wait("Secure Boot refuses iPXE and its drivers", TIMEOUT)
 
 
-def test_a_cd_with_an_identity_needs_no_dhcp_under_uefi(served: Made, server: BootServer, tmp_path: Path) -> None:
+def test_a_cd_with_an_identity_needs_no_dhcp_under_uefi(
+    served: NetbootDirectory, server: BootServer, tmp_path: Path
+) -> None:
     row = NODES["virtio-net-pci"]
     identity = MediumIdentity(row.mac, f"{row.ip}/24", "10.9.0.1", number=row.number)
     (image,) = media.make_boot_media(tmp_path, served.parts, identity, kinds=(media.ISO,))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support import package_chroot, started_units
-from support.package_chroot import ANSWERS, CARD, Machine
+from support.package_chroot import ANSWERS, CARD, PackageChroot
 from support.tools import ROOT
 
 pytestmark = pytest.mark.integration
@@ -16,12 +16,12 @@ CARDS = "ip link add eth1 type veth peer name eth2; ip address add 10.0.0.1/24 d
 
 
 @pytest.fixture
-def machine(root: Path, cache: Path, built_repo: Path) -> Iterator[Machine]:
+def machine(root: Path, cache: Path, built_repo: Path) -> Iterator[PackageChroot]:
     with package_chroot.machine(root, cache, built_repo) as debian:
         yield debian
 
 
-def test_with_answers_the_machine_is_the_first_node_and_purging_gives_it_back(machine: Machine) -> None:
+def test_with_answers_the_machine_is_the_first_node_and_purging_gives_it_back(machine: PackageChroot) -> None:
     machine.answer(ANSWERS)
     code, output = machine.apt("install", *machine.debs)
     assert code == 0, output
@@ -39,7 +39,7 @@ def test_with_answers_the_machine_is_the_first_node_and_purging_gives_it_back(ma
 
 
 def test_for_everything_that_systemd_starts_by_itself_it_is_written_down_on_which_node(
-    machine: Machine, tmp_path: Path
+    machine: PackageChroot, tmp_path: Path
 ) -> None:
     written = started_units.documented()
     started = started_units.started_by_itself(machine.tree)
@@ -53,7 +53,7 @@ def test_for_everything_that_systemd_starts_by_itself_it_is_written_down_on_whic
     assert generators - set(here) == {name for name in generators if written[name] == "the init node"}
 
 
-def test_a_confined_program_may_open_its_files_by_context_dependent_links(machine: Machine) -> None:
+def test_a_confined_program_may_open_its_files_by_context_dependent_links(machine: PackageChroot) -> None:
     alias = "etc/apparmor.d/tunables/alias.d/openssi"
     (machine.tree / alias).parent.mkdir()
     (machine.tree / alias).write_bytes((ROOT / "node" / alias).read_bytes())
@@ -72,7 +72,7 @@ JOURNAL = "var/lib/openssi/undo/journal"
 TOGETHER = ("openssi", "openssi-tools")
 
 
-def made(machine: Machine) -> None:
+def made(machine: PackageChroot) -> None:
     """Install all and make the machine the first node."""
     machine.answer(ANSWERS)
     code, output = machine.apt("install", *machine.debs)
@@ -80,7 +80,7 @@ def made(machine: Machine) -> None:
     assert (machine.tree / "etc/clustertab").exists(), output
 
 
-def test_whatever_is_removed_or_purged_first_the_machine_is_given_back(machine: Machine) -> None:
+def test_whatever_is_removed_or_purged_first_the_machine_is_given_back(machine: PackageChroot) -> None:
     orders: list[list[tuple[str, ...]]] = [
         [("purge", "openssi"), ("purge", "openssi-tools")],
         [("purge", *TOGETHER)],
@@ -96,7 +96,7 @@ def test_whatever_is_removed_or_purged_first_the_machine_is_given_back(machine: 
         assert not (machine.tree / "var/lib/openssi").exists(), order
 
 
-def test_what_can_not_give_the_machine_back_is_refused_and_it_still_can_be(machine: Machine) -> None:
+def test_what_can_not_give_the_machine_back_is_refused_and_it_still_can_be(machine: PackageChroot) -> None:
     made(machine)
     machine.session.run(["ssi-addnode", "--yes", "--mac", "52:54:00:00:00:02"])
     # A program that the other node may run keeps a name when dpkg replaces it.
@@ -129,7 +129,7 @@ def test_what_can_not_give_the_machine_back_is_refused_and_it_still_can_be(machi
     assert machine.picture() == machine.before
 
 
-def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed(machine: Machine) -> None:
+def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed(machine: PackageChroot) -> None:
     code, output = machine.apt("install", *machine.debs)
     assert code == 0, output
     assert "ssi-create makes it the first node of a cluster" in output
@@ -144,7 +144,9 @@ def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed
 
 
 @pytest.mark.parametrize(("card", "reason"), [("eth9", "card 'eth9': expected one with an address"), ("", "card ''")])
-def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(machine: Machine, card: str, reason: str) -> None:
+def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(
+    machine: PackageChroot, card: str, reason: str
+) -> None:
     # a card that could be taken by mistake
     machine.answer({**ANSWERS, "interconnect": f"select {card}"})
     code, output = machine.apt("install", *machine.debs, before=CARDS)
@@ -154,7 +156,7 @@ def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(machine: Mach
     assert machine.picture() == machine.before
 
 
-def test_a_person_is_asked_again_after_a_bad_answer(machine: Machine) -> None:
+def test_a_person_is_asked_again_after_a_bad_answer(machine: PackageChroot) -> None:
     code, output = machine.apt("install", *machine.debs)
     assert code == 0, output
     # The frontend that reads plain lines, on a terminal of its own. 126 is not a node number: all is asked again.
@@ -173,7 +175,7 @@ def test_a_person_is_asked_again_after_a_bad_answer(machine: Machine) -> None:
     assert "7\t10.0.0.1\t" in (machine.tree / "etc/clustertab").read_text()
 
 
-def test_4_5_files_of_the_same_names_can_be_installed_before_and_after(machine: Machine) -> None:
+def test_4_5_files_of_the_same_names_can_be_installed_before_and_after(machine: PackageChroot) -> None:
     session = machine.session
     packages = ["graphviz", "ctdb", "bash-completion"]
     diverted = {

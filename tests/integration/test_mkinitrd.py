@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.package_chroot import ANSWERS, Machine
+from support.package_chroot import ANSWERS, PackageChroot
 from support.tools import needs
 
 from openssi_build.boot import qualified_kernels
@@ -138,7 +138,9 @@ def test_the_list_of_an_image_has_every_archive(node: Callable[[str], Path], mki
 
 
 @pytest.fixture
-def machine(root: Path, cache: Path, built_repo: Path, kernel: qualified_kernels.QualifiedKernel) -> Iterator[Machine]:
+def machine(
+    root: Path, cache: Path, built_repo: Path, kernel: qualified_kernels.QualifiedKernel
+) -> Iterator[PackageChroot]:
     """A machine that can install our packages, with the Debian packages of this file in /more."""
     source = apt.Apt(cache, "trixie", mirror=find_host_mirror(), component="main non-free-firmware")
     flavours = [source.depends(f"linux-image-{flavour}-amd64").split()[0] for flavour in ("cloud", "rt")]
@@ -163,7 +165,7 @@ cat /dev/zero >/boot/filled 2>/dev/null"""
 
 
 def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_old_ones(
-    machine: Machine, kernel: qualified_kernels.QualifiedKernel
+    machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel
 ) -> None:
     image = machine.tree / f"boot/openssi-initrd.img-{kernel.abi}"
     lists = machine.tree / "etc/mkinitrd"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.package_chroot import ANSWERS, Machine
+from support.package_chroot import ANSWERS, PackageChroot
 from support.tools import ROOT
 
 pytestmark = pytest.mark.integration
@@ -17,7 +17,7 @@ SECRETS = ("cluster/etc/serf-key", "etc/ssh/ssh_host_ed25519_key", "etc/ssh/ssh_
 
 
 @pytest.fixture(scope="module")
-def machine(root: Path, cache: Path, built_repo: Path) -> Iterator[Machine]:
+def machine(root: Path, cache: Path, built_repo: Path) -> Iterator[PackageChroot]:
     """The first node of a cluster of two."""
     with package_chroot.machine(root, cache, built_repo) as debian:
         debian.answer(ANSWERS)
@@ -32,7 +32,7 @@ def machine(root: Path, cache: Path, built_repo: Path) -> Iterator[Machine]:
 
 
 @pytest.fixture(scope="module")
-def results(machine: Machine) -> dict[str, tuple[int, str]]:
+def results(machine: PackageChroot) -> dict[str, tuple[int, str]]:
     """The exit status and output of each check of the script."""
     for name in ("two_nodes.sh", "exec_functions.py"):
         machine.session.copy_in(ROOT / "tests/support/programs" / name, f"/{name}")
@@ -129,14 +129,14 @@ def test_every_function_that_executes_a_file_is_levelled(results: dict[str, tupl
     assert (status, text) == (0, " ".join(expected))
 
 
-def test_programs_do_the_same_with_the_library_of_load_levelling(machine: Machine) -> None:
+def test_programs_do_the_same_with_the_library_of_load_levelling(machine: PackageChroot) -> None:
     machine.session.copy_in(ROOT / "tests/support/programs/same_output.py", "/same_output.py")
     number, *differences = machine.session.output(["python3", "/same_output.py"], timeout=600).decode().splitlines()
     assert int(number) > 500
     assert differences == []
 
 
-def test_the_library_is_there_as_long_as_programs_load_it(machine: Machine) -> None:
+def test_the_library_is_there_as_long_as_programs_load_it(machine: PackageChroot) -> None:
     preload = machine.tree / "etc/ld.so.preload"
     own = "/usr/lib/openssi/loadlevel/beside-libasan.so"
     assert preload.read_text() == f"{own}\n"
@@ -155,7 +155,7 @@ def test_the_library_is_there_as_long_as_programs_load_it(machine: Machine) -> N
     assert not preload.exists()
 
 
-def test_no_secret_is_served(machine: Machine) -> None:
+def test_no_secret_is_served(machine: PackageChroot) -> None:
     tree = machine.tree
     secrets = [(tree / path).read_bytes().strip() for path in SECRETS]
     served = [path for path in (tree / "tftpboot").rglob("*") if path.is_file()]
@@ -166,7 +166,7 @@ def test_no_secret_is_served(machine: Machine) -> None:
         assert path.resolve().is_relative_to((tree / "tftpboot").resolve()), path
 
 
-def test_services_listen_on_the_interconnect_only(machine: Machine) -> None:
+def test_services_listen_on_the_interconnect_only(machine: PackageChroot) -> None:
     dnsmasq = (machine.tree / "cluster/etc/dnsmasq.conf").read_text()
     assert "bind-dynamic" in dnsmasq
     assert "interface=eth1" in dnsmasq
@@ -179,5 +179,5 @@ def test_services_listen_on_the_interconnect_only(machine: Machine) -> None:
     assert '"bind": "$address:7946"' in (machine.tree / "usr/lib/openssi/membership").read_text()
 
 
-def _listens(machine: Machine) -> str:
+def _listens(machine: PackageChroot) -> str:
     return machine.session.output(["nfsconf", "--get", "nfsd", "host"]).decode().strip()

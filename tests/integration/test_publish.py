@@ -102,7 +102,7 @@ def test_the_second_time_nothing_is_uploaded_and_a_dry_run_writes_nothing(end: E
     first = bring(site, end)
     assert [item.path for item in first.uploads] == [item.path for item in would.uploads]
     again = bring(site, end)
-    assert (again.uploads, again.kept) == ([], len(first.uploads))
+    assert (again.uploads, again.unchanged_count) == ([], len(first.uploads))
 
 
 def test_what_the_tree_drops_stays_until_no_client_can_name_it(end: End, site: SignedRepository) -> None:
@@ -341,7 +341,7 @@ def test_a_connection_that_is_cut_leaves_the_old_repository_and_the_next_run_goe
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(object_store, "_STALE", 1)
             result = bring(site, end)
-    assert result.kept > 0
+    assert result.unchanged_count > 0
     with chroot.Chroot(make_chroot_base(cache, "trixie")) as session:
         with Client(session, end.uri, site.keyring) as client:
             client.go_round(1)

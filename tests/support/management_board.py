@@ -33,7 +33,7 @@ mc_enable 0x20
 
 
 @dataclass
-class Board:
+class SimulatedBoard:
     """A board on UDP ``port`` of the loopback, whose files are in ``directory``; ``switch_off`` ends its machine."""
 
     port: int
@@ -62,14 +62,14 @@ class Board:
 
 
 @contextlib.contextmanager
-def started_board(debian: Chroot, name: str) -> Iterator[Board]:
+def started_board(debian: Chroot, name: str) -> Iterator[SimulatedBoard]:
     """Run the board ``name`` of a machine that is on until the block ends."""
     inside = f"/boards/{name}"
     program = debian.copy_in(ROOT / "tests/support/programs/switch_machine", f"{inside}/switch_machine")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as listener:
         listener.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]
-    board = Board(port, program.parent)
+    board = SimulatedBoard(port, program.parent)
     board.set_power(True)
     texts = {"directory": inside, "port": port, "user": USER, "password": PASSWORD}
     (board.directory / "lan.conf").write_text(_NETWORK.format(**texts))

@@ -41,7 +41,7 @@ FLAVOURS = {"vmxnet3": "cloud", "e1000e": "rt"}
 
 
 @dataclass(frozen=True)
-class Made:
+class NetbootDirectory:
     """The directory that inv netboot-images makes, for machines on ``on``, and the keyring that it is signed by."""
 
     directory: Path
@@ -94,3 +94,15 @@ def up(node: Node) -> str:
         rf"{kernel}[\s\S]*ssi: interconnect up: \S+ {node.mac} {address}/24"
         rf"[\s\S]*ssi: mounting 10\.9\.0\.1:/ as node {node.number}\b"
     )
+
+
+def describe_flavours(root: Path, tree: Path) -> Path:
+    """Return the new directory ``tree``: the checkout ``root``, with descriptions of the kernels of FLAVOURS too."""
+    (tree / "kernels").mkdir(parents=True)
+    for path in (*root.iterdir(), *(root / "kernels").iterdir()):
+        if path.name != "kernels":
+            (tree / path.relative_to(root)).symlink_to(path)
+    for flavour in FLAVOURS.values():
+        description = f'package = "linux-image-{flavour}-amd64"\nsuite = "trixie"\narchitecture = "amd64"\n'
+        (tree / f"kernels/{flavour}.toml").write_text(description)
+    return tree

@@ -67,7 +67,7 @@ def small_base(cache: Path) -> Path:
     return make_chroot_base(cache, "trixie", _SMALL)
 
 
-class Machine:
+class PackageChroot:
     """A Debian that has all but our packages, and those in /debs."""
 
     def __init__(self, session: Chroot) -> None:
@@ -109,7 +109,7 @@ class Machine:
 
 
 @contextmanager
-def machine(root: Path, cache: Path, repo: Path) -> Iterator[Machine]:
+def machine(root: Path, cache: Path, repo: Path) -> Iterator[PackageChroot]:
     """Yield a machine with the packages of the repository ``repo`` in /debs."""
     needs("mmdebstrap")
     with chroot.Chroot(machine_base(root, cache)) as session:
@@ -119,4 +119,4 @@ def machine(root: Path, cache: Path, repo: Path) -> Iterator[Machine]:
         (session.path / "etc/hostname").write_text("sun\n")
         # a machine that was booted has an id
         (session.path / "etc/machine-id").write_text("0123456789abcdef0123456789abcdef\n")
-        yield Machine(session)
+        yield PackageChroot(session)

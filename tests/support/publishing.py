@@ -82,7 +82,7 @@ class End:
 _WAIT_S = 600  # for another publisher: as long as a test waits for anything
 
 
-class _Quiet(http.server.SimpleHTTPRequestHandler):
+class _SilentHandler(http.server.SimpleHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def log_message(self, format: str, *args: object) -> None:
@@ -93,7 +93,7 @@ class _Quiet(http.server.SimpleHTTPRequestHandler):
 def web_server(directory: Path) -> Iterator[str]:
     """Serve ``directory``; yield its URI."""
     directory.mkdir(parents=True, exist_ok=True)
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), partial(_Quiet, directory=str(directory)))
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), partial(_SilentHandler, directory=str(directory)))
     thread = threading.Thread(target=server.serve_forever, daemon=True)
     thread.start()
     try:
@@ -168,7 +168,7 @@ def object_server() -> Iterator[settings.PublishSettings]:
         server.stop()
 
 
-class _GoogleHandler(_Quiet):
+class _GoogleHandler(_SilentHandler):
     """The part of Google Cloud Storage's XML API that publishing needs, as its reference describes it.
 
     https://cloud.google.com/storage/docs/xml-api/overview

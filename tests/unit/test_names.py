@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -18,9 +18,9 @@ def _parse(path: Path) -> ast.Module:
     return ast.parse(path.read_bytes())
 
 
-def _named(kind: type[ast.ClassDef | ast.FunctionDef]) -> Iterator[tuple[str, str]]:
+def _named(kind: type[ast.ClassDef | ast.FunctionDef], paths: Sequence[Path] = _SOURCES) -> Iterator[tuple[str, str]]:
     """Yield (name, place) of the definitions of this kind at the top of each module."""
-    for path in _SOURCES:
+    for path in paths:
         for statement in _parse(path).body:
             if isinstance(statement, kind):
                 yield statement.name, f"{path.relative_to(ROOT)}:{statement.lineno}"
@@ -57,7 +57,7 @@ def test_no_function_has_the_name_of_another_module() -> None:
 
 
 def test_no_two_classes_have_one_name() -> None:
-    assert _twice(_named(ast.ClassDef)) == {}
+    assert _twice(_named(ast.ClassDef, [*_SOURCES, *(ROOT / "tests/support").glob("*.py")])) == {}
 
 
 def test_no_import_alias_covers_a_name_up() -> None:
@@ -84,7 +84,7 @@ def test_no_two_public_functions_have_one_name() -> None:
 
 def test_a_variable_is_a_noun() -> None:
     # Pronouns and participles say nothing of the value.
-    vague = {"each", "found", "wanted", "what", "there"}
+    vague = {"each", "found", "wanted", "what", "there", "said", "known", "kept", "made", "given"}
     named = [
         f"{path.relative_to(ROOT)}:{node.lineno}: {node.id}"
         for path in _SOURCES

@@ -56,6 +56,7 @@ M68K = Architecture(
 # A word of one architecture or release; the words of made-up pools and of peers' configurations stay in bench/.
 _PLATFORM = re.compile(
     r"amd64|x86_64|x86-64|trixie|bookworm|i386-pc|OVMF_|q35|BOOTX64|grubx64|shimx64|pxelinux\.0|qemu-system-x86|ovmf|/x86/"
+    r"|^console=ttyS\d"
 )
 _MADE_UP = ("bench/package_pool.py", "bench/peers.py", "bench/pool_writer.py")
 

@@ -87,8 +87,8 @@ def find_card(text: str, nics: Sequence[Interface]) -> Interface:
             if not 8 <= nic.network.prefixlen <= 29:
                 raise ValueError(f"{nic}: expected a prefix of 8 to 29, which leaves room for nodes")
             return nic
-    known = ", ".join(nic.name for nic in nics) or "none"
-    raise ValueError(f"card '{text}': expected one with an address (configured: {known})")
+    choices = ", ".join(nic.name for nic in nics) or "none"
+    raise ValueError(f"card '{text}': expected one with an address (configured: {choices})")
 
 
 def parse_card(text: str) -> Interface:

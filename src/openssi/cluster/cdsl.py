@@ -126,10 +126,10 @@ def plan_global_copy(root: Path, path: Path, number: int, *, force: bool = False
     if not is_cdsl(root, path):
         raise Error(f"{path}: not node-specific; expected a link to /cluster/self")
     copies = _copies(root, path)
-    kept = copies.get(number)
-    if kept is None or not os.path.lexists(kept):
+    source_copy = copies.get(number)
+    if source_copy is None or not os.path.lexists(source_copy):
         raise Error(f"{path}: node {number} has no copy", hint="name another node: --node NODE")
-    differing = [str(other) for other, copy in copies.items() if not same_content(kept, copy)]
+    differing = [str(other) for other, copy in copies.items() if not same_content(source_copy, copy)]
     if differing and not force:
         raise Error(
             f"{path}: the copy of node {', '.join(differing)} differs from that of node {number}",

@@ -182,8 +182,8 @@ class Cluster:
 
 
 def _numbers(nodes: tuple[Node, ...]) -> str:
-    known = ", ".join(str(node.number) for node in nodes[:20])
-    return f"nodes: {known}{', …' if len(nodes) > 20 else ''}" if nodes else "it is empty"
+    choices = ", ".join(str(node.number) for node in nodes[:20])
+    return f"nodes: {choices}{', …' if len(nodes) > 20 else ''}" if nodes else "it is empty"
 
 
 def node_directory(root: Path, number: int) -> Path:

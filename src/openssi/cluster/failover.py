@@ -162,7 +162,7 @@ def _pack_layer(cluster: Cluster, settings: FailoverSettings) -> bytes:
 
 
 def list_programs(root: Path, settings: FailoverSettings) -> list[str]:
-    """Return what the layer needs by the settings, beside the programs that each has."""
+    """Return the further programs that the HA layer needs with these settings."""
     boards = power_control.read_boards(root)
     return [
         *power_control.list_board_programs(boards),
@@ -264,8 +264,8 @@ def _read_program(path: Path) -> bytes:
 def pack_secrets(root: Path) -> bytes:
     """Return the archive with the engine's key, made once, the passwords of the management boards, and the keys for the witness."""
     path = root / failover_settings.KEY
-    known = codecs.read_segments(path.read_bytes(), str(path)) if path.exists() else ()
-    keys = [entry.content for segment in known for entry in segment.entries if entry.name == _AUTHKEY]
+    old_segments = codecs.read_segments(path.read_bytes(), str(path)) if path.exists() else ()
+    keys = [entry.content for segment in old_segments for entry in segment.entries if entry.name == _AUTHKEY]
     entries = [cpio.file_entry(_AUTHKEY, keys[0] if keys else secrets.token_bytes(_KEY_BYTES), 0o400)]
     boards = power_control.read_boards(root)
     if boards:

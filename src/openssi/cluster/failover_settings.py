@@ -93,7 +93,7 @@ class FailoverSettings:
 
     @property
     def served_device(self) -> str:
-        """What the node that serves the root mounts."""
+        """The device that the serving node mounts."""
         return SERVED if self.copies else self.device
 
     def partitions_of(self, number: int) -> list[str]:

@@ -212,13 +212,13 @@ def _settings_files(root: Path, cluster: Cluster, number: int) -> list[Change]:
     secret = key.read_bytes() if key.exists() else f"{make_agent_key()}\n".encode()
     own = _PERNODE_TEXT + "".join(f"/{path}\n" for path in _own_directories(root))
     # Never replaced: a lock is its file's inode, and the administrator adds to the list.
-    kept = [
+    defaults = [
         FileChange(configuration.LOCK, "", mode=0o600),
         FileChange(TREE_LOCK, "", mode=0o600),
         FileChange(configuration.PERNODE, own),
     ]
     return [
-        *(change for change in kept if not (root / change.path).exists()),
+        *(change for change in defaults if not (root / change.path).exists()),
         *_sssd_rule(root),
         FileChange(configuration.SERF_KEY, secret, mode=0o600),
         FileChange(configuration.SETTINGS, cluster.settings.text),

@@ -6,7 +6,6 @@ The nodes trust the old and the new keys until every sshd has read the new ones:
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import shutil
 import tempfile
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from openssi.cluster import configuration, derived_files, node_sets, parallel_commands
 from openssi.core import run
+from openssi.core.digests import hash_file
 
 _DIRECTORY = Path("etc/ssh")
 _NEW = ".new-"
@@ -38,9 +38,9 @@ def replace_host_keys(root: Path, say: Callable[[str], None]) -> bool:
         shutil.rmtree(left)
     with tempfile.TemporaryDirectory(prefix=_NEW, dir=root / _DIRECTORY) as directory:
         for path in present:
-            made, kind = Path(directory) / path.name, path.name.split("_")[2]
-            run.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", made], timeout=run.PATIENCE_S)
-            for public in (path.with_suffix(".pub"), made.with_suffix(".pub")):
+            new_key, kind = Path(directory) / path.name, path.name.split("_")[2]
+            run.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", new_key], timeout=run.PATIENCE_S)
+            for public in (path.with_suffix(".pub"), new_key.with_suffix(".pub")):
                 if public.exists():
                     _trust(root, public)
         derived_files.refresh_derived_files(cluster)
@@ -62,7 +62,7 @@ def replace_host_keys(root: Path, say: Callable[[str], None]) -> bool:
 
 def _trust(root: Path, public: Path) -> None:
     """Keep a public key where derived_files finds it beside the present ones."""
-    name = f"ssh_host_trusted-{hashlib.sha256(public.read_bytes()).hexdigest()}_key.pub"
+    name = f"ssh_host_trusted-{hash_file(public)}_key.pub"
     with contextlib.suppress(FileExistsError):
         (root / _DIRECTORY / name).hardlink_to(public)
 

@@ -34,18 +34,18 @@ _GONE_S = 86400.0
 
 def keep_files(root: Path) -> int:
     """Hard-link every file that a node may have in use; return the number of new links."""
-    kept = root / KEPT
-    kept.mkdir(mode=0o700, exist_ok=True)
-    known = set(os.listdir(kept))  # noqa: PTH208 - names alone
+    store = root / KEPT
+    store.mkdir(mode=0o700, exist_ok=True)
+    old_names = set(os.listdir(store))  # noqa: PTH208 - names alone
     count = 0
     for entry in _list_files(root):
         name = str(entry.inode())
-        if name not in known:
+        if name not in old_names:
             try:
-                os.link(entry.path, kept / name, follow_symlinks=False)
+                os.link(entry.path, store / name, follow_symlinks=False)
             except OSError:
                 continue  # another filesystem, too many names, or gone
-            known.add(name)
+            old_names.add(name)
             count += 1
     return count
 

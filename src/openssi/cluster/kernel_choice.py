@@ -177,9 +177,9 @@ def parse_kernel_choice(text: str, images: Sequence[KernelImage], packages: Mapp
     if text in packages:
         put_image_first(images, packages[text])
         return KernelChoice(packages[text], text)
-    known = [*(image.name for image in images), *sorted(packages)]
-    if text not in known:
-        raise Error(f"kernel {text}: expected one of {', '.join(known)}", hint="mkinitrd makes the image of another")
+    choices = [*(image.name for image in images), *sorted(packages)]
+    if text not in choices:
+        raise Error(f"kernel {text}: expected one of {', '.join(choices)}", hint="mkinitrd makes the image of another")
     return KernelChoice(text)
 
 

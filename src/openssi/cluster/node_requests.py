@@ -82,9 +82,9 @@ def check_changed_node(cluster: Cluster, node: Node, nodename: str | None) -> No
 
 def replace_node_fields(node: Node, **values: object) -> Node:
     """Return ``node`` with those of ``values`` that are not None; Error when one is invalid."""
-    given = {name: value for name, value in values.items() if value is not None}
+    new_values = {name: value for name, value in values.items() if value is not None}
     try:
-        return dataclasses.replace(node, **given)  # type: ignore[arg-type]
+        return dataclasses.replace(node, **new_values)  # type: ignore[arg-type]
     except ValueError as problem:
         raise Error(str(problem)) from None
 

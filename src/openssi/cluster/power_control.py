@@ -23,7 +23,7 @@ _BY_ADDRESS = re.compile(r"(https?://)?(\d{1,3}\.){3}\d{1,3}(:\d+)?(/|$)")
 
 @dataclass(frozen=True)
 class Board:
-    """What switches the power of a ``node``: its ``kind``, and the words that follow in the file."""
+    """The management board of a ``node``: its ``kind``, and the words that follow in the file."""
 
     node: int
     kind: str

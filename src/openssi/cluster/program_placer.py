@@ -121,16 +121,16 @@ class Placer:
 
     def watch(self, process: int, node: int) -> None:
         """Count ``process`` as a job of ``node`` until it ends, unless there are too many."""
-        known = next((fd for fd, (_, other) in self.jobs.items() if other == process), None)
-        if known is None:
+        descriptor = next((fd for fd, (_, other) in self.jobs.items() if other == process), None)
+        if descriptor is None:
             if len(self.jobs) >= _MOST_JOBS:
                 return
             try:
-                known = os.pidfd_open(process)
+                descriptor = os.pidfd_open(process)
             except OSError:
                 return  # it has ended
-            self.poll.register(known, select.POLLIN)
-        self.jobs[known] = (node, process)
+            self.poll.register(descriptor, select.POLLIN)
+        self.jobs[descriptor] = (node, process)
 
     def lower_guest(self, process: int) -> None:
         """Move ``process``, and what it will start, to the control group in which programs yield to those of this node.

@@ -28,19 +28,19 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
             f"--copy: {SETTINGS} has reserve-disk = true, which is for a disk that both nodes reach",
             hint="set it to false",
         )
-    kept = [copy for copy in settings.copies if running and copy.node == first]
+    own_copies = [copy for copy in settings.copies if running and copy.node == first]
     copies: list[Copy] = []
     for text in texts:
         name, *partitions = text.split(":")
         if len(partitions) != 2:
             raise Error(f"--copy {text}: expected NODE:DISK:METADATA", hint="--copy 2:/dev/sda3:/dev/sda2")
         number = cluster.find(name).number
-        if number in [copy.node for copy in (*kept, *copies)]:
+        if number in [copy.node for copy in (*own_copies, *copies)]:
             raise Error(f"--copy {text}: node {number} has a copy already", hint=_OFF)
         copies.append(Copy(number, *_call(cluster, number, partitions)))
-    if len(kept) + len(copies) != 2:
-        raise Error(f"--copy: expected {2 - len(kept)} of them: DRBD mirrors a disk between two nodes")
-    return replace(settings, copies=(*kept, *copies))
+    if len(own_copies) + len(copies) != 2:
+        raise Error(f"--copy: expected {2 - len(own_copies)} of them: DRBD mirrors a disk between two nodes")
+    return replace(settings, copies=(*own_copies, *copies))
 
 
 def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:

@@ -38,20 +38,20 @@ def main(argv: Sequence[str]) -> int:
 
 def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds: float) -> None:
     """Send this node's load each two seconds and receive those of the others, for ``seconds``."""
-    known = load_figures.read_loads(root)
+    last_loads = load_figures.read_loads(root)
     end = time.monotonic() + seconds
     due = time.monotonic()
     while (now := time.monotonic()) < end:
         if now >= due:
             due = now + load_figures.PERIOD_S
             own_load = load_figures.measure_load(root, number)
-            known[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
+            last_loads[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
             datagrams.send(load_figures.encode_load(own_load))
             fresh = time.time() - load_figures.STALE_S
-            known = {key: load for key, load in known.items() if load.when >= fresh}
-            files.write_file(root / load_figures.FILE, load_figures.format_loads(known), durable=False)
+            last_loads = {key: load for key, load in last_loads.items() if load.when >= fresh}
+            files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
         if select.select([datagrams], [], [], max(0.0, due - time.monotonic()))[0]:
-            _receive(datagrams, known)
+            _receive(datagrams, last_loads)
 
 
 def _receive(datagrams: NodeDatagrams, known: dict[int, load_figures.Load]) -> None:

@@ -68,8 +68,8 @@ def change_settings(
 ) -> placement.LoadlevelSettings:
     """Return ``settings`` after ``action`` for ``numbers``; with ``later`` for nodes that will be added, too."""
     if action in ("accept", "refuse"):
-        kept = set(settings.refuse) - set(numbers)
-        return replace(settings, refuse=tuple(sorted(kept | (set(numbers) if action == "refuse" else set()))))
+        others = set(settings.refuse) - set(numbers)
+        return replace(settings, refuse=tuple(sorted(others | (set(numbers) if action == "refuse" else set()))))
     if later:
         return replace(settings, on=action == "on", off=())
     off = set(settings.off) if settings.on else set(everyone)

@@ -111,19 +111,19 @@ def _make(options: argparse.Namespace, root: Path, kernel: Modules, output: Path
 
     if not output.parent.is_dir():
         raise Error(f"{output}: no directory {output.parent}")
-    made = installed_images.pack_image(root, kernel, configuration, _settings(options, configuration))
-    content, size = made.content, len(made.image)
-    for note in made.notes:
+    result = installed_images.pack_image(root, kernel, configuration, _settings(options, configuration))
+    content, size = result.content, len(result.image)
+    for note in result.notes:
         _say(options, f"mkinitrd: {note}")
     lines = []
     if options.dry_run:
         old = output.read_bytes() if output.exists() else b""
-        changed = old != made.image
-        lines = [] if options.report else report.compare_image_files(old, made.image, str(output))
+        changed = old != result.image
+        lines = [] if options.report else report.compare_image_files(old, result.image, str(output))
     else:
-        changed = files.write_if_changed(output, made.image)
+        changed = files.write_if_changed(output, result.image)
     # Hooks of packages call --all several times in a row.
-    for line in made.lacking if not options.all or changed else ():
+    for line in result.lacking if not options.all or changed else ():
         print(f"mkinitrd: warning: {line}", file=sys.stderr)
     if options.report:
         data = json.dumps(report.summarize_initrd(content, size), indent=2) if options.json else None

@@ -12,7 +12,9 @@ from openssi.commands.parsers import Parser, make_parser
 
 
 def _parser() -> Parser:
-    return make_parser("place-programs", "Say where the programs of levelled shells run, until stopped.")
+    return make_parser(
+        "place-programs", "Choose the nodes on which the programs of levelled shells run, until stopped."
+    )
 
 
 def main(argv: Sequence[str]) -> int:

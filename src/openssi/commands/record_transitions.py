@@ -66,10 +66,10 @@ def renew_boot_devices(root: Path, numbers: Sequence[int]) -> None:
 def record_transitions(root: Path, *, settled: bool) -> list[int]:
     """Append the changes to the history, announce nodeup and nodedown, and run their hooks; return the nodes that came up."""
     cluster = configuration.load_cluster(root)
-    known = {node.number for node in cluster.nodes}
-    members = {number: member for number, member in membership.read_members(root).items() if number in known}
+    numbers = {node.number for node in cluster.nodes}
+    members = {number: member for number, member in membership.read_members(root).items() if number in numbers}
     history = History(root)
-    recorded = {number: recorded_state for number, recorded_state in history.states().items() if number in known}
+    recorded = {number: recorded_state for number, recorded_state in history.states().items() if number in numbers}
     changes = membership.state_changes(members, recorded, history.boots, settled=settled)
     for number, old, new, cause in changes:
         _transition(root, history, cluster, number, old, new, cause)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -20,11 +19,8 @@ from openssi.core.prompt import Console
 from openssi.netboot import dhcp
 from openssi.netboot.dhcp import DhcpLease
 
-_OLD_NAME = "openssi-config-node"
 
-
-def _parser() -> Parser:
-    name = _OLD_NAME if Path(sys.argv[0]).name == _OLD_NAME else "ssi-addnode"
+def _parser(name: str = "ssi-addnode") -> Parser:
     parser = make_parser(name, "Put a machine into the cluster.", reports=True, writes=True, asks=True)
     parser.add_argument(
         "--node-number", type=int, metavar="N", help=f"1 to {clustertab.HIGHEST} (default: the lowest free)"
@@ -51,9 +47,9 @@ def _parser() -> Parser:
     return parser
 
 
-def main(argv: Sequence[str]) -> int:
-    """Ask for missing options, check the request and admit the node."""
-    parser = _parser()
+def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
+    """Ask for missing options, check the request and admit the node; ``name`` is that of the command."""
+    parser = _parser(name)
     options = parser.parse_args(argv)
     root = root_directory()
     cluster = configuration.load_cluster(root)

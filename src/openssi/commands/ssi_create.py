@@ -39,14 +39,14 @@ def main(argv: Sequence[str]) -> int:
     list_cards = interfaces.list_interfaces if run.find_program("ip") else list
     if options.cards:
         return _print_cards(list_cards(), as_json=options.json)
-    given = _given(options)
-    if given != Answers() and answers.list_missing_answers(given) and configuration.cluster_exists(root):
-        given = answers.merge_answers(_before(root), given)  # the other answers of this cluster stay
+    replies = _given(options)
+    if replies != Answers() and answers.list_missing_answers(replies) and configuration.cluster_exists(root):
+        replies = answers.merge_answers(_before(root), replies)  # the other answers of this cluster stay
     asks = prompt.at_console() and not options.yes
     if asks:
-        given = _ask(root, Console(), given, list_cards)
-    given = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), given)
-    complete = answers.check_answers(given, list_cards(), _resolved(root, given))
+        replies = _ask(root, Console(), replies, list_cards)
+    replies = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), replies)
+    complete = answers.check_answers(replies, list_cards(), _resolved(root, replies))
     problems = obstacles.find_obstacles(complete) if root == Path("/") else []
     print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
     if options.check:

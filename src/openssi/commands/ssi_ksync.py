@@ -57,9 +57,9 @@ def main(argv: Sequence[str]) -> int:
         changes = boot_services.sync_boot_server(configuration.load_cluster(root), say=moved.append)
     devices = localboot.update_boot_devices(cluster)
     count = len(changes.waiting)
-    kept = f"; {count} old kept for machines that boot just now" if count else ""
+    remark = f"; {count} old kept for machines that boot just now" if count else ""
     kernel = kernel_choice.read_kernel_settings(root).all.kernel
-    summary = f"/{dhcp.TREE}: {'brought up to date' if changes else 'unchanged'}{kept}; nodes boot Linux {kernel}"
+    summary = f"/{dhcp.TREE}: {'brought up to date' if changes else 'unchanged'}{remark}; nodes boot Linux {kernel}"
     lines = [*changes.lines(), *moved, *devices, *([] if options.quiet else [summary])]
     _report(warnings, changes, lines, as_json=options.json)
     return failed

@@ -56,7 +56,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _forget_settings(root: Path, number: int) -> None:
-    """Take the node out of the settings of the CVIP and of load levelling: the next one with this number begins anew."""
+    """Take the node out of the settings of the CVIP and of load levelling: the next one with this number starts with the defaults."""
     with configuration.lock_cluster(root):
         if (root / port_weights.FILE).exists():
             port_weights.write_cvip_settings(root, port_weights.read_cvip_settings(root).without_node(number))

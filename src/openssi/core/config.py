@@ -65,8 +65,8 @@ def _table(raw: object, schema: type, where: str, table: str) -> object:
     for key in raw:
         if key not in fields:
             near = difflib.get_close_matches(key, fields, 1)
-            known = f"did you mean '{near[0]}'? known: " if near else "known: "
-            raise _fail(where, table, f"unknown key '{key}' ({known}{', '.join(fields)})")
+            hint = f"did you mean '{near[0]}'? known: " if near else "known: "
+            raise _fail(where, table, f"unknown key '{key}' ({hint}{', '.join(fields)})")
     values: dict[str, object] = {}
     for key, name in fields.items():
         if key in raw:

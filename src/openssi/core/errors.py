@@ -16,7 +16,7 @@ _REMEDIES = {
 }
 
 
-# What stands before the host of a URL: a token may be the user name. Of ssh addresses that is public, but for a password.
+# The user information of a URL: a token may be the user name. In ssh addresses only a password is secret.
 _CREDENTIALS = (  # compiled when there is an error
     r"""(?<=\w://)(?<!\bssh://)[^\s/]+(?=@)"""
     r"""|(?<=\bssh://)[^\s/:@]*:[^\s/]*(?=@)"""

@@ -164,7 +164,7 @@ def lock_file(
         mode = os.fstat(fd).st_mode
         if not stat.S_ISREG(mode):
             raise Error(f"{path}: expected a file", hint="remove it")
-        # Who may read a file may hold a read lock on it, which excludes this one. Older files were readable.
+        # Any reader of a file may hold a read lock on it, which excludes this one. Older files were readable.
         if stat.S_IMODE(mode) == 0o644:
             os.fchmod(fd, 0o600)
         _acquire(fd, path, timeout, waiting)

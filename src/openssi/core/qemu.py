@@ -341,11 +341,11 @@ class Machine:
     def _listen(self, timeout: float) -> bool:
         """Wait for more output, at most ``timeout`` seconds; return True if there was any."""
         with self._news:
-            known = len(self._heard)
-            if timeout and known <= self._known:
-                self._news.wait_for(lambda: len(self._heard) > known or self._console is None, timeout)
-            self._known, known = len(self._heard), self._known
-            return self._known > known
+            old_size = len(self._heard)
+            if timeout and old_size <= self._known:
+                self._news.wait_for(lambda: len(self._heard) > old_size or self._console is None, timeout)
+            self._known, old_size = len(self._heard), self._known
+            return self._known > old_size
 
     def _read(self, console: socket.socket) -> None:
         """Read the output of the console until it ends: a guest blocks when nobody reads its serial line."""

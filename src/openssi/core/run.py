@@ -70,8 +70,8 @@ _CLOSED = {"PATH": PATH, "LC_ALL": "C.UTF-8", "TZ": "UTC"}
 
 def closed_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return the environment that programs get: fixed values, a few variables of our own environment, and ``extra``."""
-    kept = {name: os.environ[name] for name in _KEPT if name in os.environ}
-    return {**kept, **_CLOSED, **(extra or {})}
+    inherited_variables = {name: os.environ[name] for name in _KEPT if name in os.environ}
+    return {**inherited_variables, **_CLOSED, **(extra or {})}
 
 
 def find_program(program: str) -> Path | None:

@@ -86,10 +86,10 @@ class CvipSettings:
 
     def with_rule(self, new: PortWeight) -> CvipSettings:
         """Return the settings with the rule ``new``, without the rules that it makes void."""
-        kept = [rule for rule in self.ports if not new.covers(rule)]
-        if new.weight or any(new.overlaps(rule) for rule in kept):
-            kept.append(new)
-        return dataclasses.replace(self, ports=tuple(kept))
+        other_rules = [rule for rule in self.ports if not new.covers(rule)]
+        if new.weight or any(new.overlaps(rule) for rule in other_rules):
+            other_rules.append(new)
+        return dataclasses.replace(self, ports=tuple(other_rules))
 
     def with_drained(self, nodes: Collection[int], *, drained: bool) -> CvipSettings:
         """Return the settings with ``nodes`` drained, or no longer."""
@@ -101,13 +101,13 @@ class CvipSettings:
         rules = [
             dataclasses.replace(rule, nodes=tuple(node for node in rule.nodes if node != number)) for rule in self.ports
         ]
-        kept = [rule for rule, old in zip(rules, self.ports, strict=True) if rule.nodes or not old.nodes]
-        return dataclasses.replace(self.with_drained([number], drained=False), ports=tuple(kept))
+        remaining_rules = [rule for rule, old in zip(rules, self.ports, strict=True) if rule.nodes or not old.nodes]
+        return dataclasses.replace(self.with_drained([number], drained=False), ports=tuple(remaining_rules))
 
     @property
     def text(self) -> str:
         """The settings as the text of cvip.toml."""
-        lines = ["# What the CVIP balances, written by setport_weight and ssi-service. See README.CVIP."]
+        lines = ["# The ports that the CVIP balances, written by setport_weight and ssi-service. See README.CVIP."]
         if self.drained:
             lines.append(f"drained = {list(self.drained)}")
         for rule in self.ports:

@@ -206,9 +206,9 @@ def _compressed(inputs: InitrdInputs, archive: bytes) -> bytes:
     path = inputs.cache / f"{zlib.adler32(archive):08x}{len(archive):08x}-{inputs.codec}-{level}"
     # After a power cut a new file may be empty, and what is in it ends up in a boot image that is signed.
     with contextlib.suppress(OSError):
-        kept = path.read_bytes()
-        if codecs.is_compressed_from(kept, inputs.codec, archive):
-            return kept
+        cache_entry = path.read_bytes()
+        if codecs.is_compressed_from(cache_entry, inputs.codec, archive):
+            return cache_entry
     compressed = codecs.compress_archive(archive, inputs.codec, level)
     files.write_cache_file(path, compressed)
     _prune(inputs.cache, keep=256)

@@ -108,9 +108,9 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
             builtin.append(name)
             notes.append(f"{request.where}: '{name}' is built into kernel {kernel.version}")
             if request.options:
-                given = " ".join(f"{name}.{option}" for option in request.options)
+                options_text = " ".join(f"{name}.{option}" for option in request.options)
                 notes.append(
-                    f"{request.where}: its options belong to the kernel's arguments, see ssi-kernel(8): {given}"
+                    f"{request.where}: its options belong to the kernel's arguments, see ssi-kernel(8): {options_text}"
                 )
         for module in modules:
             if module in excluded:

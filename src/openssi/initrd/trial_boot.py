@@ -50,8 +50,8 @@ def emulated_cards(modules: set[str]) -> dict[str, str]:
     emulator = host_architecture().qemu
     if run.find_program(emulator) is None:
         raise run.missing_program(emulator)
-    known = run.output([emulator, "-device", "help"], timeout=run.PATIENCE_S).decode()
-    return {card: module for card, module in CARDS.items() if module in modules and f'name "{card}"' in known}
+    device_list = run.output([emulator, "-device", "help"], timeout=run.PATIENCE_S).decode()
+    return {card: module for card, module in CARDS.items() if module in modules and f'name "{card}"' in device_list}
 
 
 def trial_boot_command(kernel: Path, image: Path, card: str) -> list[str | Path]:

@@ -129,8 +129,8 @@ class Modules:
         for words in (*self.configuration, *(line.split() for line in self._lines("modules.softdep"))):
             if len(words) < 3 or words[0] != "softdep":
                 continue
-            known = table.get(normalize_module_name(words[1]), ((), ()))
-            before, after = list(known[0]), list(known[1])
+            earlier_entry = table.get(normalize_module_name(words[1]), ((), ()))
+            before, after = list(earlier_entry[0]), list(earlier_entry[1])
             target = before  # libkmod treats names without "pre:" as pre
             for word in words[2:]:
                 if word in ("pre:", "post:"):
@@ -171,10 +171,10 @@ class Modules:
             return []
         replacements: dict[str, None] = {}
         for alias in aliases:
-            given = [module for pattern, module in self.own_aliases if pattern == alias]
-            if not given and name in self.blacklist:
-                given = self._plain_alias(alias)
-            replacements |= dict.fromkeys(given)
+            providers = [module for pattern, module in self.own_aliases if pattern == alias]
+            if not providers and name in self.blacklist:
+                providers = self._plain_alias(alias)
+            replacements |= dict.fromkeys(providers)
         return [module for module in replacements if module != name and module not in self.blacklist]
 
     @cached_property

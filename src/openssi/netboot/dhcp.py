@@ -179,8 +179,8 @@ def read_leases(path: Path) -> list[DhcpLease]:
 
 def find_waiting_machines(root: Path, nodes: Iterable[NetbootNode]) -> list[DhcpLease]:
     """Return the leases of machines that are not nodes: ssi-addnode offers them."""
-    known = {mac for node in nodes for mac in parse_macs(node.mac).split(",")}
-    return [lease for lease in read_leases(root / LEASES) if lease.mac not in known]
+    node_macs = {mac for node in nodes for mac in parse_macs(node.mac).split(",")}
+    return [lease for lease in read_leases(root / LEASES) if lease.mac not in node_macs]
 
 
 def find_stale_leases(leases: Iterable[DhcpLease], nodes: Iterable[NetbootNode], on: Network) -> list[DhcpLease]:

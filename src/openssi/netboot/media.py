@@ -115,12 +115,12 @@ def _is_uefi(name: str) -> bool:
 
 def medium_key(sources: Mapping[str, Path], identity: MediumIdentity | None = None) -> str:
     """Return a digest of everything that the media depend on: parts, scripts and this module."""
-    made = sha256(Path(__file__).read_bytes())
+    digest = sha256(Path(__file__).read_bytes())
     for path in sources.values():
-        made.update(path.read_bytes())
+        digest.update(path.read_bytes())
     for text in _scripts(identity).values():
-        made.update(text.encode())
-    return made.hexdigest()
+        digest.update(text.encode())
+    return digest.hexdigest()
 
 
 def _scripts(identity: MediumIdentity | None) -> dict[str, str]:
@@ -139,7 +139,7 @@ def make_boot_media(
 ) -> list[Path]:
     """Write the media (``kinds``, by default all three) into ``directory`` and return their paths; equal input gives equal bytes."""
     makers = {FLOPPY: _floppy, USB: _usb, ISO: _iso}
-    made = []
+    media_paths = []
     date = max(int(path.stat().st_mtime) for path in sources.values())  # dpkg keeps the times: equal on every machine
     with tempfile.TemporaryDirectory(prefix="openssi-media-") as name:
         work = _Work(Path(name), sources, date)
@@ -148,8 +148,8 @@ def make_boot_media(
             image = work.top / kind
             makers[kind](work, image)
             files.write_if_changed(directory / kind, image.read_bytes())
-            made.append(directory / kind)
-    return made
+            media_paths.append(directory / kind)
+    return media_paths
 
 
 class _Work:
@@ -225,7 +225,7 @@ def _usb(work: _Work, image: Path) -> None:
     with image.open("wb") as stream:
         stream.truncate(_USB_SECTORS * 512)
         code = work.sources["mbr"].read_bytes() if work.bios else b""
-        stream.write(pack_boot_record(code, FAT16_LBA, _START, sectors))
+        stream.write(pack_boot_record(code, FAT16_LBA, [(_START, sectors)]))
     inside = f"{image.name}@@{_START * 512}"
     geometry = ["-h", str(_HEADS), "-s", str(_SECTORS), "-H", str(_START), "-T", str(sectors)]
     work.format(image.name, *geometry, start=_START * 512, drive=0x80)

@@ -172,8 +172,8 @@ def make_full_cluster(tree: Path, *, nodes_up: int = NODES - 1) -> None:
     for loader in host_architecture().loaders:
         (tree / loader.path).parent.mkdir(parents=True, exist_ok=True)
         (tree / loader.path).write_text(loader.name)
-    given = Answers(1, _NIC.name, "P", "", "galaxy", root_failover=False)
-    first_node.create_cluster(tree, answers.check_answers(given, [_NIC], {}), lambda _: None)
+    replies = Answers(1, _NIC.name, "P", "", "galaxy", root_failover=False)
+    first_node.create_cluster(tree, answers.check_answers(replies, [_NIC], {}), lambda _: None)
     text = (tree / configuration.TABLE).read_text()
     for number in range(2, nodes_up + 1):
         text += Node(number, f"10.0.0.{number}", f"52:54:00:00:01:{number:02x}").line
@@ -240,7 +240,7 @@ def measure_cvip(root: Path, *, times: int = 200) -> list[BenchRow]:
 
 
 def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
-    """Return what the library of load levelling costs each program, also against an empty one, and what the daemon's answer takes."""
+    """Return the time that the library of load levelling adds to each program, also against an empty library, and that of the daemon's answer."""
     with chroot.Chroot(make_build_chroot(project)) as session:
         programs = [f"src/openssi_build/bench/{name}.py" for name in ("exec_costs", "exec_calls")]
         for path in ("loadlevel/loadlevel.c", "loadlevel/Makefile", *programs):

@@ -137,6 +137,6 @@ def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
 
 def _wait_for_writer(machine: Machine) -> None:
     """Wait until node 3 has written a further file."""
-    known = len(machine.text)
-    while not re.search(_WRITTEN, machine.text[known:], re.MULTILINE):
+    old_length = len(machine.text)
+    while not re.search(_WRITTEN, machine.text[old_length:], re.MULTILINE):
         time.sleep(0.02)

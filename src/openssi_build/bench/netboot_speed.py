@@ -65,9 +65,9 @@ def bench_netboot(project: Project, *, times: int = 3) -> bool:
     kernel = qualified_kernels.fetch_kernel(project)
     with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name:
         work = Path(name)
-        made = initrd_images.build_initrds(replace(project, say=lambda _: None), out=work / "initrd")[0]
+        initrd = initrd_images.build_initrds(replace(project, say=lambda _: None), out=work / "initrd")[0]
         loader_tree = netboot_images.fetch_loaders(project)
-        ours = _serve(work / "ours", made.netboot, loader_tree.tree)
+        ours = _serve(work / "ours", initrd.netboot, loader_tree.tree)
         debian = _serve(work / "debian", _debian(project, kernel, work), loader_tree.tree)
         to_init = {
             "ours": lambda: _boot(work / "ours", ours, WAYS[0], "", _INIT),

@@ -168,7 +168,7 @@ class _Maker:
     """The random source and word lists of one generator run."""
 
     chance: random.Random
-    known: list[str]
+    earlier_names: list[str]
     text: bytes
     noise: bytes
     light: bool = False  # files of zeros, packed by zstd alone: made ten times as fast
@@ -183,7 +183,7 @@ class _Maker:
         count = min(30, max(1, int(self.chance.lognormvariate(1.1, 0.9))))
         words = ["libc6 (>= 2.36)"]
         for _ in range(count):
-            other = self.chance.choice(self.known)
+            other = self.chance.choice(self.earlier_names)
             bound = (
                 f" (>= {self.chance.randrange(9)}.{self.chance.randrange(30)})" if self.chance.random() < 0.5 else ""
             )
@@ -289,24 +289,24 @@ def generate_pool(directory: Path, count: int, *, seed: int = 1, extra: int = 5,
 
 
 def _write(maker: _Maker, directory: Path, outside: Path, count: int, extra: int) -> None:
-    made = sources = 0
+    deb_count = sources = 0
     outside.mkdir(parents=True, exist_ok=True)
-    while made < count + extra:
+    while deb_count < count + extra:
         source = maker.name()
         version = f"{maker.chance.randrange(9)}.{maker.chance.randrange(40)}-{maker.chance.randint(1, 5)}"
         # A source is in the pool or outside of it as a whole, so that an extra package is new in every respect.
-        left = count - made if made < count else count + extra - made
+        left = count - deb_count if deb_count < count else count + extra - deb_count
         binaries = maker.binaries(source)[:left]
         prefix = source[:4] if source.startswith("lib") else source[0]
-        place = directory / "pool" / "main" / prefix / source if made < count else outside
+        place = directory / "pool" / "main" / prefix / source if deb_count < count else outside
         place.mkdir(parents=True, exist_ok=True)
         for package, architecture in binaries:
             _write_deb(maker, place, source, package, version, architecture)
-        if sources * 40 < made < count:
+        if sources * 40 < deb_count < count:
             write_dsc(source, version, [name for name, _ in binaries], place)
             sources += 1
-        made += len(binaries)
-        maker.known += [name for name, _ in binaries]
+        deb_count += len(binaries)
+        maker.earlier_names += [name for name, _ in binaries]
 
 
 def _write_deb(maker: _Maker, place: Path, source: str, package: str, version: str, architecture: str) -> None:

@@ -76,15 +76,17 @@ class FtpArchive:
         suite = self.base / "dists/trixie"
         release = self.base / "Release"
         options = [*_SHA256_ONLY, "--contents" if self.contents else "--no-contents"]
-        made = [
+        samples = [
             measure_once(["apt-ftparchive", *options, "generate", self.base / "generate.conf"], cwd=self.base),
             measure_once(["apt-ftparchive", *_RELEASE, "release", suite], cwd=self.base, output=release),
         ]
         release.replace(suite / "Release")
         for how, name in (("--clearsign", "InRelease"), ("--detach-sign", "Release.gpg")):
             argv = ["gpg", "--batch", "--yes", "--armor", "--local-user", self.fingerprint, "--output"]
-            made.append(measure_once([*argv, suite / name, how, suite / "Release"], env={"GNUPGHOME": str(self.home)}))
-        return add_samples(*made)
+            samples.append(
+                measure_once([*argv, suite / name, how, suite / "Release"], env={"GNUPGHOME": str(self.home)})
+            )
+        return add_samples(*samples)
 
     def add(self, deb: Path) -> Sample:
         """Put one more package into the pool and write all indexes."""

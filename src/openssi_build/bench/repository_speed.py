@@ -79,13 +79,13 @@ def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: i
             hint=f"apt install {' '.join(missing_peers())}",
         )
     extra = times * (2 + _PROMOTED)
-    made = work / f"pool-{packages}-{extra}"
-    package_pool.generate_pool(made, packages, extra=extra)
+    pool_directory = work / f"pool-{packages}-{extra}"
+    package_pool.generate_pool(pool_directory, packages, extra=extra)
     with tempfile.TemporaryDirectory(prefix="repo-", dir=work) as directory, GpgHome() as home:
         fingerprint = home.generate("bench <bench@openssi.invalid>", expires="0")
         met = True
         for title, rows in _Bench(
-            Path(directory), made, root / "src", home.path, fingerprint, times, packages
+            Path(directory), pool_directory, root / "src", home.path, fingerprint, times, packages
         ).tables():
             measure.print_rows(f"{title}: {packages} packages, {times} runs each, median", rows)
             met &= all(row.met for row in rows)
@@ -95,7 +95,7 @@ def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: i
 @dataclass
 class _Bench:
     base: Path
-    made: Path  # of pool.generate()
+    pools: Path  # of package_pool.generate_pool()
     source: Path
     home: Path
     fingerprint: str
@@ -117,9 +117,9 @@ class _Bench:
         yield "suites", self._suites()
         yield "growth", self._growth()
 
-    def _link(self, target: Path, made: Path | None = None) -> None:
+    def _link(self, target: Path, pools: Path | None = None) -> None:
         """Make ``target`` a copy of the .debs of a pool, by hard links."""
-        pool = (made or self.made) / "pool"
+        pool = (pools or self.pools) / "pool"
         for name in pool_writer.find_debs(pool):
             copy = target / Path(name).relative_to(pool)
             copy.parent.mkdir(parents=True, exist_ok=True)
@@ -166,7 +166,7 @@ class _Bench:
         return self.ours.publish()
 
     def _changes(self) -> list[BenchRow]:
-        extra = sorted((self.made / "extra").iterdir())
+        extra = sorted((self.pools / "extra").iterdir())
         bars = {"apt-ftparchive": 1 / 30, "reprepro": 1 / 25, "aptly": 1 / 7}
         paged = Ours(self.base / "paged", self.source, self.home, self.fingerprint)
         self._link(paged.base / "repo/pool")
@@ -197,7 +197,7 @@ class _Bench:
         wide = Ours(self.base / "wide", self.source, self.home, self.fingerprint)
         self._link(wide.base / "repo/pool")
         wide.publish(command="everywhere")
-        extra = sorted((self.made / "extra").iterdir())
+        extra = sorted((self.pools / "extra").iterdir())
         adding = self._interleaved(
             {
                 "two": lambda number: wide.publish(extra[number], command="everywhere"),
@@ -246,15 +246,15 @@ class _Bench:
         samples = {}
         counts = (self.packages, self.packages * _LARGER)
         for count in counts:
-            made = self.made.with_name(f"light-{count}")
-            (extra, *_) = package_pool.generate_pool(made, count, light=True)
+            pool_directory = self.pools.with_name(f"light-{count}")
+            (extra, *_) = package_pool.generate_pool(pool_directory, count, light=True)
             with tempfile.TemporaryDirectory(dir=self.base) as name:
                 ours = Ours(Path(name) / "ours", self.source, self.home, self.fingerprint)
                 # The time of apt 2.6 for Contents grows faster than the pool: at 100,000 packages it had not ended after 28 minutes.
                 peer = FtpArchive(Path(name) / "peer", self.home, self.fingerprint, contents=False)
                 peer.prepare()
                 for target in (ours.base / "repo/pool", peer.base / "pool"):
-                    self._link(target, made)
+                    self._link(target, pool_directory)
                 samples[count] = ours.publish(), peer.publish(), ours.publish(extra), peer.add(extra)
         small, large = (samples[count] for count in counts)
         rows = []

@@ -64,13 +64,13 @@ class MediumRequest:
 def make_boot_medium(project: Project, request: MediumRequest) -> list[Path]:
     """Make the media that ``request`` describes in out/media/<hardware address>, print their paths and return them."""
     identity = request.identity()
-    known = media.media_kinds([part.name for part in project.platform.media])
-    if request.kind and request.kind not in known:
-        raise Error(f"boot medium: --kind {request.kind}: expected one of {', '.join(known)}")
+    choices = media.media_kinds([part.name for part in project.platform.media])
+    if request.kind and request.kind not in choices:
+        raise Error(f"boot medium: --kind {request.kind}: expected one of {', '.join(choices)}")
     loaders = netboot_images.fetch_loaders(project)
     directory = project.out / "media" / identity.entry
     directory.mkdir(parents=True, exist_ok=True)
-    kinds = (request.kind,) if request.kind else known
+    kinds = (request.kind,) if request.kind else choices
     parts = media.find_medium_parts(loaders.tree, project.platform)
     paths = media.make_boot_media(directory, parts, identity, kinds=kinds)
     for path in paths:

@@ -80,8 +80,8 @@ def list_kernel_names(project: Project) -> list[str]:
         if kernel.release != repository.suite:
             raise Error(f"{where} of Debian {kernel.suite}, but [repository] suite is {repository.suite}")
         if kernel.architecture not in repository.architectures:
-            known = ", ".join(repository.architectures)
-            raise Error(f"{where} for {kernel.architecture}, but [repository] architectures are {known}")
+            choices = ", ".join(repository.architectures)
+            raise Error(f"{where} for {kernel.architecture}, but [repository] architectures are {choices}")
     return list(dict.fromkeys(settings.kernel for settings in project.settings.initrd))
 
 
@@ -96,21 +96,21 @@ def _make(project: Project, settings: InitrdSettings, out: Path) -> InitrdResult
         project.say(f"warning: initrd '{settings.name}': {line}")
     directory = out / settings.name
     directory.mkdir(parents=True, exist_ok=True)
-    made = InitrdResult(
+    result = InitrdResult(
         settings.name, kernel.abi, directory / f"vmlinuz-{kernel.abi}",
         directory / f"initrd.img-{kernel.abi}", directory / "manifest.json",
         kernel.parts, (*inputs.chosen.notes, *lacking),
     )  # fmt: skip
     image = assembly.pack_initrd(inputs, content)
-    if not made.kernel.exists() or hash_file(made.kernel) != hash_file(kernel.vmlinuz):
-        with files.replace_file(made.kernel) as stream, kernel.vmlinuz.open("rb") as source:
+    if not result.kernel.exists() or hash_file(result.kernel) != hash_file(kernel.vmlinuz):
+        with files.replace_file(result.kernel) as stream, kernel.vmlinuz.open("rb") as source:
             shutil.copyfileobj(source, stream, 1 << 20)
-    files.write_if_changed(made.initrd, image)
-    files.write_if_changed(made.manifest, _manifest(made, kernel, settings, content, len(image)))
-    for stray in set(directory.iterdir()) - {made.kernel, made.initrd, made.manifest}:
+    files.write_if_changed(result.initrd, image)
+    files.write_if_changed(result.manifest, _manifest(result, kernel, settings, content, len(image)))
+    for stray in set(directory.iterdir()) - {result.kernel, result.initrd, result.manifest}:
         if stray.is_file():
             stray.unlink()  # left by an earlier kernel
-    return made
+    return result
 
 
 def fetch_initrd_inputs(

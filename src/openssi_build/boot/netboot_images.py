@@ -202,9 +202,11 @@ def verify_netboot_images(
 def make_netboot_images(project: Project) -> NetbootResult:
     """Make out/netboot and print the changes and a summary."""
     with signers.open_signer(project.settings.signing, project.root) as signer:
-        made = update_netboot_images(project, signer)
-    for line in made.changed or ("nothing changed",):
+        result = update_netboot_images(project, signer)
+    for line in result.changed or ("nothing changed",):
         project.say(f"  {line}")
-    total = sum((made.directory / name).stat().st_size for name in made.paths)
-    project.say(f"{made.directory}: {len(made.paths)} files, {total:,} bytes, signed; inv serve-netboot serves them")
-    return made
+    total = sum((result.directory / name).stat().st_size for name in result.paths)
+    project.say(
+        f"{result.directory}: {len(result.paths)} files, {total:,} bytes, signed; inv serve-netboot serves them"
+    )
+    return result

@@ -26,8 +26,8 @@ def find_interconnect(interface: str, links: Sequence[NetworkLink], platform: Ar
     """Return the network of ``interface``, one of ``links``; raises Error if it has no IPv4 address."""
     by_name = {link.name: link for link in links if link.kind != "loopback"}
     if interface not in by_name:
-        known = ", ".join(by_name) or "none"
-        raise Error(f"--interface {interface}: no interface to other machines", hint=f"there are: {known}")
+        choices = ", ".join(by_name) or "none"
+        raise Error(f"--interface {interface}: no interface to other machines", hint=f"there are: {choices}")
     for address in by_name[interface].addresses:
         arguments = netboot_images.console_arguments(platform)
         return derive_network(interface, str(address.interface), arguments=arguments)

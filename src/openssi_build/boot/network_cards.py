@@ -122,11 +122,15 @@ def find_cards(project: Project, card: str, listing: Iterable[str]) -> list[Netw
     """Return the cards that ``card`` or ``listing`` select; raises Error if none match."""
     first = project.settings.initrd[0]
     loaders = netboot_images.fetch_loaders(project)
-    known = ipxe_cards.read_ipxe_cards(media.find_medium_parts(loaders.tree, project.platform)["ipxe.efi"])
+    ipxe_table = ipxe_cards.read_ipxe_cards(media.find_medium_parts(loaders.tree, project.platform)["ipxe.efi"])
     kernel = initrd_images.fetch_kernel_modules(project)
     inputs, _ = initrd_images.fetch_initrd_inputs(project, first, qualified_kernels.fetch_kernel(project, first.kernel))
     return describe_cards(
-        match_card_ids(card, listing, known, kernel), known, kernel, set(inputs.chosen.modules), card or "stdin"
+        match_card_ids(card, listing, ipxe_table, kernel),
+        ipxe_table,
+        kernel,
+        set(inputs.chosen.modules),
+        card or "stdin",
     )
 
 
@@ -137,19 +141,19 @@ def describe_cards(
 
     ``known`` are the names that iPXE has, ``included`` the modules of the boot image.
     """
-    made, others = [], set[str]()
+    descriptions, others = [], set[str]()
     for identifier, name in names.items():
         modules = tuple(driver.module for driver in network_drivers.find_network_drivers(kernel, identifier))
         vendor, device = (int(part, 16) for part in identifier.split(":"))
         if not modules and (other := kernel.of_device(vendor, device)):
             others.update(other)
             continue
-        made.append(
+        descriptions.append(
             NetworkCard(identifier, known.get(identifier, ""), modules, not set(included).isdisjoint(modules), name)
         )
-    if not made:
+    if not descriptions:
         raise Error(
             f"{where}: no Ethernet card" + (f": its driver is {', '.join(sorted(others))}" if others else " found"),
             hint="give an id such as 8086:100e, a driver's name, or: (lspci -nn; lsusb) | inv nics",
         )
-    return made
+    return descriptions

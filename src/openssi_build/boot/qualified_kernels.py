@@ -123,8 +123,8 @@ def read_description(root: Path, name: str) -> KernelDescription:
     """Read kernels/<name>.toml of the tree ``root``."""
     path = root / "kernels" / f"{name}.toml"
     if not path.exists():
-        known = ", ".join(sorted(file.stem for file in path.parent.glob("*.toml")))
-        raise Error(f"{path}: no such kernel", hint=f"there are: {known}")
+        choices = ", ".join(sorted(file.stem for file in path.parent.glob("*.toml")))
+        raise Error(f"{path}: no such kernel", hint=f"there are: {choices}")
     return config.read_toml(path, KernelDescription)
 
 
@@ -208,22 +208,22 @@ def _choose(project: Project, name: str, description: KernelDescription, version
     if description.deb is not None:
         return _read_file(project, name, description, project.root / description.deb)
     version = version or description.version
-    kept = (
+    record_path = (
         project.cache.absolute()
         / "kernels"
         / f"{description.package}_{version}_{description.suite}_{description.architecture}.toml"
     )
-    if version and is_private(kept):
-        kernel = config.read_toml(kept, HeldKernel)
+    if version and is_private(record_path):
+        kernel = config.read_toml(record_path, HeldKernel)
     else:
         kernel = _look_up(
             project.apt(suite=description.suite, architecture=description.architecture), name, description, version
         )
-        kept = kept.with_name(
+        record_path = record_path.with_name(
             f"{description.package}_{kernel.version}_{description.suite}_{description.architecture}.toml"
         )
-        kept.parent.mkdir(parents=True, exist_ok=True)
-        files.write_if_changed(kept, kernel.toml())
+        record_path.parent.mkdir(parents=True, exist_ok=True)
+        files.write_if_changed(record_path, kernel.toml())
     if not kernel.fits(description):
         image, digest = next(iter(kernel.files.items()))
         raise Error(f"kernels/{name}.toml: sha256: {image} of the mirror has {digest}")

@@ -163,12 +163,15 @@ def check_mirror(project: Project) -> Iterator[Finding]:
 def check_clock(date: str, now: float) -> Finding:
     """Check that ``now`` is not before ``date``, the time at which the mirror's Release was made."""
     try:
-        made = parse_date(date)
+        mirror_time = parse_date(date)
     except Error:
         return Finding("clock", "problem", f"the mirror's Release has the date '{date}'", "use another mirror")
-    if now < made - 10:
+    if now < mirror_time - 10:
         return Finding(
-            "clock", "problem", f"{(made - now) / 3600:.1f} hours behind the mirror", "set it: timedatectl set-ntp true"
+            "clock",
+            "problem",
+            f"{(mirror_time - now) / 3600:.1f} hours behind the mirror",
+            "set it: timedatectl set-ntp true",
         )
     return Finding("clock", "ok", time.strftime("%F %T UTC", time.gmtime(now)))
 

@@ -27,7 +27,7 @@ _FIRST = 2048  # where the partition starts: the gap before it holds GRUB's core
 OFFSET = _FIRST * _SECTOR  # of the file system, in bytes
 _TIMEOUT = 1800
 
-# What is chosen in Debian's installer for a server, beside all packages of priority standard and above.
+# The packages that are chosen in Debian's installer for a server, beside all of priority standard and above.
 _CHOSEN = (
     "apparmor",
     "console-setup",
@@ -247,7 +247,7 @@ def assemble_disk(parts: Path, image: Path, size_mib: int) -> None:
     run.run(["zstd", "-q", "-d", "--sparse", parts / "root.zst", "-o", parts / "root"], timeout=_TIMEOUT)
     with image.open("wb") as stream:
         stream.truncate(size_mib * 2**20)
-        stream.write(pack_boot_record(boot, LINUX, _FIRST, size_mib * 2**20 // _SECTOR - _FIRST))
+        stream.write(pack_boot_record(boot, LINUX, [(_FIRST, size_mib * 2**20 // _SECTOR - _FIRST)]))
         stream.write(core)
         _copy_sparse(parts / "root", stream.fileno(), OFFSET)
     (parts / "root").unlink()

@@ -53,7 +53,7 @@ class BootServer:
 
     def command(self, argv: Sequence[str | os.PathLike[str]]) -> list[str | os.PathLike[str]]:
         """Return the command that runs ``argv`` (qemu with netdev_words()) beside the server, as root or as any user."""
-        known = {
+        environment = {
             "TAP": TAP,
             "ADDRESS": f"{self.on.address}/{self.on.prefix}",
             "ULA": self.on.ula,
@@ -63,7 +63,7 @@ class BootServer:
             "CONFIGURATION": str(self.directory / "dnsmasq.conf"),
             "LOG": str(self.log),
         }
-        words = [f"{name}={value}" for name, value in known.items()]
+        words = [f"{name}={value}" for name, value in environment.items()]
         return ["unshare", "--map-root-user", "--net", "env", *words, "sh", "-c", _SCRIPT, "server", *argv]
 
     def machine(self, name: str, argv: Sequence[str | os.PathLike[str]]) -> Machine:

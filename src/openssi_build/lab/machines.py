@@ -134,13 +134,13 @@ class Lab:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        kept = self.lasting and keep.keeps_failures(kind)
-        if not (kept or (self.lasting and kind is None)):
+        keeps_machines = self.lasting and keep.keeps_failures(kind)
+        if not (keeps_machines or (self.lasting and kind is None)):
             self.stop()
             return
         for machine in self.machines.values():
             machine.detach()
-        if kept:
+        if keeps_machines:
             consoles = [("enter", f"./inv lab-console {number}") for number in sorted(self.machines)]
             keep.report_kept(f"{self.directory}", [*consoles, ("remove", "./inv lab-stop")])
 

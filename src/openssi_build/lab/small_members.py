@@ -19,6 +19,7 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import files, run
+from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
 from openssi.initrd import assembly, failover_layer
 from openssi_build.boot import initrd_images, qualified_kernels
@@ -140,13 +141,13 @@ class SmallMembers:
 
     def start(self, number: int, word: str = "") -> Machine:
         """Switch the machine of node ``number`` on, with a further ``word`` for its boot image."""
-        node = NODES[number - 1]
+        node, console = NODES[number - 1], host_architecture().console
         entry = f"ssi.node={number} ssi.mac={node.mac} ssi.ip={node.ip}/24 ssi.server=10.10.0.100 init=/init {word}"
         argv = [
             *qemu_command(f"node{number}", memory_mib=640),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
-            "-append", f"console=ttyS0 quiet loglevel=6 panic=5 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
+            "-append", f"console={console} quiet loglevel=6 panic=5 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
             "-netdev", f"vde,id=inside,sock={self.lab.switch}",
             "-device", f"virtio-net-pci,netdev=inside,mac={node.mac},romfile=",
         ]  # fmt: skip

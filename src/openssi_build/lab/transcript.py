@@ -10,7 +10,7 @@ from itertools import groupby
 from operator import itemgetter
 
 _CONTROL = re.compile(r"\x1b(\[[0-9;?=]*[A-Za-z]|[()][A-Z0-9]|[=>c78])|[\x00-\x08\x0e-\x1f\x7f]")
-# What Machine.command() types and reads.
+# The marks that Machine.command() types and reads.
 _STATUS = re.compile(r"echo R''\d+; |; echo R''\d+=\$\?=$|^R\d+(=\d+=)?$\n?", re.MULTILINE)
 _PROMPTS = re.compile(r"\A(# )+")
 _FEW = 4  # lines; a gap of this size is printed, not replaced by a note
@@ -52,15 +52,15 @@ def strip_controls(text: str) -> str:
 def abridge_output(text: str, *, edges: int = 12, keep: Sequence[str] = ()) -> str:
     """Return ``text`` plain, and from long output leave lines out: all but the first and last ``edges`` and those to ``keep``."""
     lines = _PROMPTS.sub("# ", _STATUS.sub("", strip_controls(text))).strip("\n").removesuffix("\n#").split("\n")
-    kept = {n for n, line in enumerate(lines) if any(re.search(pattern, line) for pattern in keep)}
-    kept |= {*range(edges), *range(len(lines) - edges, len(lines))}
-    made: list[str] = []
+    matches = {n for n, line in enumerate(lines) if any(re.search(pattern, line) for pattern in keep)}
+    matches |= {*range(edges), *range(len(lines) - edges, len(lines))}
+    output: list[str] = []
     left_out: list[str] = []
     for n, line in enumerate([*lines, ""]):
-        if n not in kept and n < len(lines):
+        if n not in matches and n < len(lines):
             left_out.append(line)
             continue
-        made += left_out if len(left_out) <= _FEW else [f"[… {len(left_out)} lines …]"]
+        output += left_out if len(left_out) <= _FEW else [f"[… {len(left_out)} lines …]"]
         left_out = []
-        made.append(line)
-    return "\n".join(made[:-1])
+        output.append(line)
+    return "\n".join(output[:-1])

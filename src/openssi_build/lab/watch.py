@@ -102,8 +102,8 @@ def _status_rows(where: Path) -> list[dict[str, str]]:
 def _known(where: Path, number: int) -> RunningMachine:
     machines = processes.read_state(where).machines
     if number not in machines:
-        known = ", ".join(map(str, sorted(machines)))
-        hint = f"there are {known}" if known else "inv lab starts a trial cluster"
+        choices = ", ".join(map(str, sorted(machines)))
+        hint = f"there are {choices}" if choices else "inv lab starts a trial cluster"
         raise Error(f"node {number}: no such machine", hint=hint)
     return machines[number]
 
@@ -124,14 +124,14 @@ def open_console(root: Path, number: int) -> int:
 def switch_power(root: Path, number: int) -> str:
     """Switch a machine off if it is on, then on; return the report line."""
     where = trial_directory(root)
-    known = _known(where, number)
+    entry = _known(where, number)
     was_on = number in processes.list_running_machines(where)
-    processes.kill_processes([known.pid], where)
-    machine = Machine(f"node{number}", known.argv, where, lasting=True)
+    processes.kill_processes([entry.pid], where)
+    machine = Machine(f"node{number}", entry.argv, where, lasting=True)
     machine.start()
     machine.monitor("set-action", reboot="reset")
     machine.detach()
     state = processes.read_state(where)
-    machines = {**state.machines, number: replace(known, pid=machine.pid)}
+    machines = {**state.machines, number: replace(entry, pid=machine.pid)}
     processes.write_state(where, replace(state, machines=machines))
     return f"node{number}: switched {'off and on' if was_on else 'on'}"

@@ -46,22 +46,22 @@ def build_derived_packages(project: Project, *, strict: bool = False) -> Derived
     A source that the mirror does not have, a patch that does not apply or a build that fails becomes a problem,
     and the others are built; with ``strict`` it is raised as Error.
     """
-    made = DerivedResult()
+    result = DerivedResult()
     for derivation in read_derivations(project.root):
         try:
-            made.files.extend(build_derived_package(project, derivation))
+            result.files.extend(build_derived_package(project, derivation))
         except Error as problem:
             if strict:
                 raise
-            made.problems.append(f"derived package {derivation.name} is left out: {problem}")
-    made.files.sort()
-    return made
+            result.problems.append(f"derived package {derivation.name} is left out: {problem}")
+    result.files.sort()
+    return result
 
 
 def make_derived_packages(project: Project, *, strict: bool = False) -> None:
     """Build the derived packages as build_derived_packages() does; print their files, and a warning for each problem."""
-    made = build_derived_packages(replace(project, strict=strict), strict=strict)
-    for line in (*map(str, made.files), *(f"warning: {problem}" for problem in made.problems)):
+    result = build_derived_packages(replace(project, strict=strict), strict=strict)
+    for line in (*map(str, result.files), *(f"warning: {problem}" for problem in result.problems)):
         project.say(line)
 
 

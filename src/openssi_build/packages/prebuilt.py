@@ -91,9 +91,9 @@ def _choose_place(project: Project, changes: Path | None, suite: str, component:
         return repository.find_place(suite, component)
     named = re.search(rb"^Distribution:[ \t]*([!-~]+)", pool.load_file(changes)[0], re.MULTILINE | re.IGNORECASE)
     distribution = named[1].decode() if named else ""
-    known = next((known for known in repository.suites if distribution in (known.codename, known.suite)), None)
-    place = repository.find_place(known.codename if known and known != repository.suites[0] else "", component)
-    if distribution and not known:
+    match = next((table for table in repository.suites if distribution in (table.codename, table.suite)), None)
+    place = repository.find_place(match.codename if match and match != repository.suites[0] else "", component)
+    if distribution and not match:
         project.say(f"warning: {changes}: Distribution: openssi.toml has no suite {distribution}: they go to {place}")
     return place
 

@@ -194,18 +194,18 @@ class PublishedContents:
             if len(parts) < 3 or not snapshot_records.NUMBER.fullmatch(parts[1]):
                 raise self._error(path, "not a file of a numbered snapshot")
             paths_by_number.setdefault(int(parts[1]), set()).add(path)
-        kept = sorted(number for number, paths in paths_by_number.items() if paths - self.recorded)
-        for number in sorted(paths_by_number.keys() - set(kept)):
-            if (not kept or number > kept[-1]) and self._is_complete(number) and self._follows(number, kept):
-                kept.append(number)  # a publisher was interrupted after it had uploaded this one
-        if not kept:
+        numbers = sorted(number for number, paths in paths_by_number.items() if paths - self.recorded)
+        for number in sorted(paths_by_number.keys() - set(numbers)):
+            if (not numbers or number > numbers[-1]) and self._is_complete(number) and self._follows(number, numbers):
+                numbers.append(number)  # a publisher was interrupted after it had uploaded this one
+        if not numbers:
             raise Error(
                 f"{self.target.name}: holds a repository without snapshots", hint="it was not published by inv publish"
             )
-        for number, following in pairwise(kept):
+        for number, following in pairwise(numbers):
             if following != number + 1:
                 raise self._error(f"{snapshot_records.DIRECTORY}/{number + 1}", "missing")
-        return kept
+        return numbers
 
     @cached_property
     def _trees(self) -> dict[int, set[str]]:
@@ -376,10 +376,10 @@ class PublishedContents:
         dropped = {
             path for path in self.recorded | self.untrusted if not path.startswith(versions) or "/by-hash/" in path
         }
-        known = {*self.read, *self.files}
-        known |= {f"{snapshots.KERNELS}/{name}" for signed in self.signed for name in signed.record.kernels}
-        known |= self.extras | self.links.keys() | self._find_copies(known)
-        unknown = sorted(self.listing.keys() - known)
+        own_paths = {*self.read, *self.files}
+        own_paths |= {f"{snapshots.KERNELS}/{name}" for signed in self.signed for name in signed.record.kernels}
+        own_paths |= self.extras | self.links.keys() | self._find_copies(own_paths)
+        unknown = sorted(self.listing.keys() - own_paths)
         ours = [path for path in unknown if is_repository_path(path)]
         return (
             [path for path in ours if path not in dropped],

@@ -36,7 +36,7 @@ class PublishResult:
     snapshot: int
     uploads: list[TreeItem] = field(default_factory=list)
     changed: set[str] = field(default_factory=set)  # paths of those uploads that replace an earlier version
-    kept: int = 0  # number of files that the target already had
+    unchanged_count: int = 0  # number of files that the target already had
     # No longer in the tree, but kept as long as a client may use a Release that names them.
     doomed: list[str] = field(default_factory=list)
     deleted: list[str] = field(default_factory=list)
@@ -162,7 +162,7 @@ class _Publisher:
             elif size == item.size and (
                 (item.immutable and item.path in settled) or digests.get(item.path) == item.sha256
             ):
-                result.kept += 1
+                result.unchanged_count += 1
                 if unrecorded:
                     own.add(item.path)
             elif item.path not in own:
@@ -261,9 +261,9 @@ class _Publisher:
         if plan.result.deleted:
             self.target.delete(plan.result.deleted)
             self.target.remove_directories(_find_unused(plan.own, plan.result.deleted))
-        kept = {path: plan.dropped[path] for path in plan.result.doomed}
-        self._write_dropped(kept)
-        needed = (self.items.keys() - set(plan.result.foreign)) | kept.keys()
+        retained_files = {path: plan.dropped[path] for path in plan.result.doomed}
+        self._write_dropped(retained_files)
+        needed = (self.items.keys() - set(plan.result.foreign)) | retained_files.keys()
         directories = {f"{parent}/" for path in needed for parent in _parents(path)}
         self._write_own(needed | (directories & plan.own))
         return plan.result

@@ -44,7 +44,7 @@ def pull_repository(
     descend from ``states``, and its newest Release must be valid, unless ``allowed`` says otherwise.
     """
     progress = progress or PublishProgress()
-    known = [] if allowed.older else states
+    minimum_states = [] if allowed.older else states
     suite = f"dists/{settings.suite}/InRelease"
     repo.parent.mkdir(parents=True, exist_ok=True)
     with (
@@ -55,11 +55,11 @@ def pull_repository(
         top = next((path for path in (suite, "InRelease") if target.read(path) is not None), suite)
         public = target.read(top)
         if public is None:
-            _require_unpublished(target, top, known)
+            _require_unpublished(target, top, minimum_states)
             return "nothing is published there yet"
         if (repo / "snapshots").is_dir() and public in read_kept_inreleases(repo).get(top, ()):
-            check_newest(repo, known, Allowed(expired=True, future=True), origin=target.name)
-            _warn_of_older_copy(repo, top, public, known, progress)
+            check_newest(repo, minimum_states, Allowed(expired=True, future=True), origin=target.name)
+            _warn_of_older_copy(repo, top, public, minimum_states, progress)
             return "this tree already descends from the repository there"
         with tempfile.TemporaryDirectory(prefix=f".{repo.name}.", dir=repo.parent) as name:
             fetched = Path(name) / "new"
@@ -72,7 +72,7 @@ def pull_repository(
             # Some were only read for the checks: revoked keys alone have signed them, or a publisher was interrupted.
             for number in {*snapshots.snapshot_numbers(fetched)} - {signed.record.number for signed in contents.signed}:
                 shutil.rmtree(fetched / snapshot_records.DIRECTORY / str(number))
-            check_newest(fetched, known, allowed, origin=target.name, now=now())
+            check_newest(fetched, minimum_states, allowed, origin=target.name, now=now())
             contents.derive_files()
             _refuse_foreign_files(contents, progress)
             contents.check_files()

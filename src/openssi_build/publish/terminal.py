@@ -136,7 +136,7 @@ def _find_signed(releases: Iterable[Path], keyring: bytes) -> Path | None:
 
 
 def _report_lines(result: PublishResult, to: str, dry_run: bool, seconds: float) -> list[str]:
-    counts = f"{len(result.uploads)} files ({format_size(result.size)}), {result.kept} are there already"
+    counts = f"{len(result.uploads)} files ({format_size(result.size)}), {result.unchanged_count} are there already"
     if dry_run:
         lines = [
             f"{'change' if item.path in result.changed else 'add':>7} {item.path} ({format_size(item.size)})"
@@ -151,10 +151,10 @@ def _report_lines(result: PublishResult, to: str, dry_run: bool, seconds: float)
             f"would upload {counts}: add {added}, change {changed}, delete {len(result.deleted)}, "
             f"and {len(result.doomed)} later; leave alone {len(result.foreign)} foreign",
         ]
-    kept = f", {len(result.doomed)} old ones are kept until no client can request them" if result.doomed else ""
+    remark = f", {len(result.doomed)} old ones are kept until no client can request them" if result.doomed else ""
     lines = [
         f"{to}: snapshot {result.snapshot}, verified ({seconds:.0f} s)",
-        f"uploaded {counts}; deleted {len(result.deleted)}{kept}",
+        f"uploaded {counts}; deleted {len(result.deleted)}{remark}",
     ]
     if result.foreign:
         lines.append(f"left alone: {len(result.foreign)} not put there by inv publish: {name_some(result.foreign)}")
@@ -184,8 +184,8 @@ def pull_from_target(project: Project, origin: str, allowed: Allowed = NOTHING) 
                 retired=retired, progress=progress, states=states, allowed=allowed,
             )  # fmt: skip
         newest = read_newest_snapshot(project.repo)
-        known = max((state.snapshot for state in states), default=0)
-        if newest and table in project.settings.publish and known < newest.number:
+        last_snapshot = max((state.snapshot for state in states), default=0)
+        if newest and table in project.settings.publish and last_snapshot < newest.number:
             progress.say(
                 f"warning: {freshness.FILE} does not know snapshot {newest.number}, so that an older copy would be taken: "
                 "commit the file that the last publish wrote"

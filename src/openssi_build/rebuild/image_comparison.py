@@ -49,11 +49,11 @@ def _compare_with_rebuild(
     again = replace(project, results=directory / "images", debian_versions=recorded)
     _hold_kernels(again, repository, recorded)
     with signers.PublicSigner(gpg.GpgHome(), ()) as signer:  # the signature is not compared
-        made = netboot_images.update_netboot_images(again, signer)
-    present = _parse_versions((made.directory / manifest.SBOM).read_bytes(), manifest.SBOM)
+        result = netboot_images.update_netboot_images(again, signer)
+    present = _parse_versions((result.directory / manifest.SBOM).read_bytes(), manifest.SBOM)
     if others := describe_other_versions(present, recorded):
         project.say(f"boot images {images.version}: made of other versions than before: {others}")
-    ours = manifest.read_sums(made.directory)
+    ours = manifest.read_sums(result.directory)
     names = images.sums.keys() | ours.keys()
     differing = sorted(name for name in names if images.sums.get(name) != ours.get(name))
     # Page and bill of materials only follow from the others.
@@ -62,7 +62,7 @@ def _compare_with_rebuild(
         if name not in ours or name not in images.sums:
             return f"{name}: only {'published' if name in images.sums else 'made here'}"
         path, digest = f"{images.directory}/{name}", images.sums[name]
-        reason = describe_difference(repository, path, digest, made.directory / name, directory / "published")
+        reason = describe_difference(repository, path, digest, result.directory / name, directory / "published")
         return f"{name}: {reason} ({len(differing)} of {len(names)} files differ)"
     return ""
 

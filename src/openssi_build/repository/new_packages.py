@@ -61,7 +61,7 @@ class NewPackageReader:
     def _list_unread(self, origins: Sequence[str | Path], published: Mapping[str, str]) -> list[str]:
         """Return the absolute paths of those ``origins`` that are not known to be ``published``."""
         top = self._top
-        known = set(published.values())
+        digests = set(published.values())
         names = []
         for origin in origins:
             name = os.fspath(origin)
@@ -71,7 +71,7 @@ class NewPackageReader:
                 continue  # PoolFiles.check() has checked it
             note = self._earlier.get(name, "")
             digest = note.rpartition("\t")[2]
-            if not (digest in known and _note_now(name, digest) == note):
+            if not (digest in digests and _note_now(name, digest) == note):
                 names.append(name)
             elif not name.startswith(top):
                 self._notes[name] = note

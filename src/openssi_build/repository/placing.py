@@ -47,7 +47,7 @@ class PoolFiles:
         Raises Error naming a file that is missing or is not the one that was published.
         """
         top = f"{repository}/"
-        known, self._notes = self._notes, set()
+        old_notes, self._notes = self._notes, set()
         renewed = False
         for path, digest in self.digests.items():
             try:
@@ -55,7 +55,7 @@ class PoolFiles:
             except FileNotFoundError:
                 raise Error(f"{top}{path}: published, but missing", hint="put the file back") from None
             line = format_note(path, (status.st_size, status.st_mtime_ns, status.st_ino, digest))
-            if line not in known:
+            if line not in old_notes:
                 archive, status = pool.load_file(top + path)
                 if sha256(archive).hexdigest() != digest:
                     raise Error(

@@ -121,10 +121,10 @@ def plan_removal(
     published = {table: items.find(names) for table, items in current.items() if table.startswith("packages-")}
     for table, stanzas_by_name in (published | {"sources": current["sources"].find(names)}).items():
         for name, stanzas in stanzas_by_name.items():
-            kept = [stanza for stanza in stanzas if own_stanzas.stanza_identity(stanza) not in identities]
-            if kept != stanzas:
-                plan.changes.setdefault(table, {})[name] = kept
-                plan.dropped += [stanza for stanza in stanzas if stanza not in kept]
+            remaining = [stanza for stanza in stanzas if own_stanzas.stanza_identity(stanza) not in identities]
+            if remaining != stanzas:
+                plan.changes.setdefault(table, {})[name] = remaining
+                plan.dropped += [stanza for stanza in stanzas if stanza not in remaining]
     _plan_texts(plan, published, current)
     _plan_contents(repository, plan, current)
     plan.changes = {table: changes for table, changes in plan.changes.items() if changes}
@@ -164,27 +164,27 @@ def refuse_essential(packages: Iterable[IncomingPackage], accepted: Collection[s
 
 def _merge_versions(plan: PackagePlan, old: list[bytes], new: list[IncomingPackage], keep: int) -> list[bytes] | None:
     """Return the new stanzas of one package name, oldest version first, or None when nothing changes."""
-    known = {own_stanzas.stanza_identity(stanza): stanza for stanza in old}
+    stanza_by_identity = {own_stanzas.stanza_identity(stanza): stanza for stanza in old}
     new_by_stanza: dict[bytes, IncomingPackage] = {}
     for package in new:
-        before = known.get(package.identity)
+        before = stanza_by_identity.get(package.identity)
         if before is None:
-            known[package.identity] = package.stanza
+            stanza_by_identity[package.identity] = package.stanza
             new_by_stanza[package.stanza] = package
         elif _stanza_hash(before) != _stanza_hash(package.stanza):
             raise _other_bytes(package, before, new_by_stanza.get(before))
     if not new_by_stanza:
         return None
-    ordered = sort_by_version(known.values())
+    ordered = sort_by_version(stanza_by_identity.values())
     _refuse_equal_versions(ordered, new_by_stanza)
-    kept = ordered[-keep:]
+    newest = ordered[-keep:]
     for stanza in ordered[:-keep]:
         if stanza in new_by_stanza:
             plan.skipped.append(new_by_stanza[stanza])
         else:
             plan.dropped.append(stanza)
-    plan.added += [new_by_stanza[stanza] for stanza in kept if stanza in new_by_stanza]
-    return None if kept == old else kept
+    plan.added += [new_by_stanza[stanza] for stanza in newest if stanza in new_by_stanza]
+    return None if newest == old else newest
 
 
 def _drop_replaced(plan: PackagePlan, published: _Stanzas, keep: int) -> None:
@@ -247,14 +247,14 @@ def _other_bytes(package: IncomingPackage, before: bytes, given: IncomingPackage
 def refuse_clashes(current: Mapping[str, IndexTable], new: Mapping[str, Sequence[IncomingPackage]]) -> None:
     """Raise Error if a package of ``new``, by SUITE/COMPONENT, is in another place with other bytes: a version is one file in all suites."""
     names = {package.identity[0] for packages in new.values() for package in packages}
-    known: dict[tuple[bytes, bytes, bytes], tuple[str, str]] = {}  # place and hash
+    origins: dict[tuple[bytes, bytes, bytes], tuple[str, str]] = {}  # place and hash
     for name, table in current.items():
         if has_stanzas(name):
             for stanza in (stanza for stanzas in table.find(names).values() for stanza in stanzas):
-                known[own_stanzas.stanza_identity(stanza)] = name.rpartition("/")[0], _stanza_hash(stanza)
+                origins[own_stanzas.stanza_identity(stanza)] = name.rpartition("/")[0], _stanza_hash(stanza)
     for place, packages in new.items():
         for package in packages:
-            other, digest = known.setdefault(package.identity, (place, _stanza_hash(package.stanza)))
+            other, digest = origins.setdefault(package.identity, (place, _stanza_hash(package.stanza)))
             if other != place and digest != _stanza_hash(package.stanza):
                 name, version, architecture = (part.decode() for part in package.identity)
                 suites = f"--from {other.partition('/')[0]} --to {place.partition('/')[0]}"
@@ -292,9 +292,9 @@ def _plan_texts(plan: PackagePlan, published: _Stanzas, current: Mapping[str, In
         changes = plan.changes[table] = {}
         for name, old_items in current[table].find(referred).items():
             items = {own_stanzas.stanza_value(item, link): item for item in (*new_by_name.get(name, ()), *old_items)}
-            kept = [items[value] for value in sorted(items) if value in referred[name]]
-            if kept != old_items:
-                changes[name] = kept
+            remaining = [items[value] for value in sorted(items) if value in referred[name]]
+            if remaining != old_items:
+                changes[name] = remaining
 
 
 def contents_location(section: bytes, package: bytes) -> bytes:
@@ -315,9 +315,9 @@ def _plan_contents(repository: Path, plan: PackagePlan, current: dict[str, Index
         if architecture == b"source":
             continue
         paths, place = _read_contents(repository, stanza, current)
-        for kept in plan.changes[table_name(architecture)][name]:
-            if kept not in added_stanzas:
-                others, same = _read_contents(repository, kept, current)
+        for stanza_now in plan.changes[table_name(architecture)][name]:
+            if stanza_now not in added_stanzas:
+                others, same = _read_contents(repository, stanza_now, current)
                 _note_paths(new, architecture, others, same)
         _note_paths(removed, architecture, paths, place)
     for table in {*new, *removed}:

@@ -293,7 +293,7 @@ def _check_paths(package: IncomingPackage) -> IncomingPackage:
 def read_incoming_packages(
     origins: Sequence[str], repository: str, settings: RepositorySettings
 ) -> tuple[list[IncomingPackage], list[Error]]:
-    """Return what read_incoming_package() returns and raises for ``origins``, each in their order; ``settings`` are of their component."""
+    """Read ``origins`` by read_incoming_package(); return the packages and the errors, each in order; ``settings`` are of their component."""
 
     def read(origin: str) -> IncomingPackage | Error:
         try:

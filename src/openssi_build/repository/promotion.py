@@ -96,11 +96,11 @@ def _warn_of_newer(
     lines = set()
     for _, table in _select_suite(tables, suite):
         for stanza in chain.from_iterable(table.find(name for name, _ in versions).values()):
-            name, known, architecture = own_stanzas.stanza_identity(stanza)
+            name, other_version, architecture = own_stanzas.stanza_identity(stanza)
             version = versions.get((name, architecture.decode()))
-            if version and plan.compare_versions(known.decode(), version) > 0:
+            if version and plan.compare_versions(other_version.decode(), version) > 0:
                 lines.add(
-                    f"warning: {suite} has the newer {name.decode()} {known.decode()}: its clients do not take {version}"
+                    f"warning: {suite} has the newer {name.decode()} {other_version.decode()}: its clients do not take {version}"
                 )
     return sorted(lines)
 
@@ -124,8 +124,8 @@ def _find_sources(published: Mapping[str, Sequence[_Published]], pattern: str) -
     """Return name and version of the sources of the packages, by name, that ``pattern`` means."""
     name, _, version = pattern.partition("=")
     sources = set()
-    for known in [name] if name in published else fnmatch.filter(published, name):
-        packages = {package.stanza: package for package in published[known] if version in ("", package.version)}
+    for match in [name] if name in published else fnmatch.filter(published, name):
+        packages = {package.stanza: package for package in published[match] if version in ("", package.version)}
         if packages:
             sources.add(packages[plan.sort_by_version(packages)[-1]].source)
     return sources

@@ -26,7 +26,9 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 
     ``main`` is the component that the records do not name.
     """
-    kept = {path for stanzas in new.values() for stanza in stanzas for path, _, _ in own_stanzas.stanza_files(stanza)}
+    remaining_paths = {
+        path for stanzas in new.values() for stanza in stanzas for path, _, _ in own_stanzas.stanza_files(stanza)
+    }
     places = {place: "" if place == main else place for place in {**old, **new}}
     none: Set[bytes] = frozenset()
     return PublishChanges(
@@ -39,7 +41,7 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
         ),
         tuple(
             sorted(
-                _stanza_change(stanza, kept, name)
+                _stanza_change(stanza, remaining_paths, name)
                 for place, name in places.items()
                 for stanza in old.get(place, none) - new.get(place, none)
             )
@@ -50,7 +52,7 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 def list_changes(plans: Mapping[str, PackagePlan], edited: Mapping[str, IndexTable], main: str) -> PublishChanges:
     """Return the changes that ``plans`` make, by SUITE/COMPONENT; files that the ``edited`` tables name are not dropped."""
     dropped = {own_stanzas.stanza_identity(stanza)[0] for decided in plans.values() for stanza in decided.dropped}
-    kept = {
+    remaining_paths = {
         path
         for name, table in (edited.items() if dropped else ())
         if has_stanzas(name)
@@ -62,7 +64,11 @@ def list_changes(plans: Mapping[str, PackagePlan], edited: Mapping[str, IndexTab
     return PublishChanges(
         tuple(sorted(_package_change(package, places[place]) for place in plans for package in plans[place].added)),
         tuple(
-            sorted(_stanza_change(stanza, kept, places[place]) for place in plans for stanza in plans[place].dropped)
+            sorted(
+                _stanza_change(stanza, remaining_paths, places[place])
+                for place in plans
+                for stanza in plans[place].dropped
+            )
         ),
     )
 
@@ -77,14 +83,14 @@ def count_packages(
 ) -> dict[str, tuple[int, int]]:
     """Return the numbers of binary and source packages of each suite: derived from the previous snapshot, or counted."""
     counts = {suite.codename: [0, 0] for suite in settings.suites}
-    known = (before.suites or {settings.suite: (before.packages, before.sources)}) if before else {}
+    old_counts = (before.suites or {settings.suite: (before.packages, before.sources)}) if before else {}
     named = {change.place.partition("/")[0] for change in (*changes.added, *changes.dropped) if change.place}
-    if known.keys() != counts.keys() or not named <= counts.keys():
+    if old_counts.keys() != counts.keys() or not named <= counts.keys():
         for name, table in edited.items():
             if has_stanzas(name):
                 counts[name.partition("/")[0]][name.endswith("/sources")] += sum(1 for _ in table.items())
         return {suite: (packages, sources) for suite, (packages, sources) in counts.items()}
-    for suite, numbers in known.items():
+    for suite, numbers in old_counts.items():
         counts[suite] = list(numbers)
     for sign, records in ((1, changes.added), (-1, changes.dropped)):
         for change in records:

@@ -68,8 +68,8 @@ def read_retired_suites(
     """Return the suites of ``before`` that ``settings`` no longer has, by the prefix of their tree."""
     if before is None or set(before.releases) <= tables.release_trees(settings).keys():
         return {}
-    known = tables.release_trees(settings)
-    return {prefix: suite for prefix, suite in read_suites(repository, before).items() if prefix not in known}
+    current_trees = tables.release_trees(settings)
+    return {prefix: suite for prefix, suite in read_suites(repository, before).items() if prefix not in current_trees}
 
 
 def refuse_info_changes(

@@ -191,8 +191,8 @@ def format_changes(changes: PublishChanges) -> str:
 
 def find_missing_snapshot(numbers: Sequence[int], newest: Snapshot) -> int:
     """Return the first snapshot that was kept with ``newest`` and is not in ``numbers``, ascending; 0 if there is none."""
-    kept = range(newest.oldest or numbers[0], newest.number)
-    return min(set(kept).difference(numbers), default=0)
+    expected_numbers = range(newest.oldest or numbers[0], newest.number)
+    return min(set(expected_numbers).difference(numbers), default=0)
 
 
 def format_change_lines(changes: PublishChanges) -> list[str]:

@@ -233,9 +233,9 @@ class SnapshotWriter:
         plans = self._plan_removal(self.tables, chosen.published)
         edited = self._edit(plans, self.tables)
         dropped = (*publish_changes.list_changes(plans, edited, self.settings.main_place).dropped, *chosen.dropped)
-        known = len(self.withdrawn)
+        old_count = len(self.withdrawn)
         self.withdrawn = withdrawn.record_withdrawal(self.repo, self.withdrawn, dropped, why, self.say)
-        paths = sorted({path for entry in self.withdrawn[known:] for path in entry.paths})
+        paths = sorted({path for entry in self.withdrawn[old_count:] for path in entry.paths})
         if paths and not self.dry_run:
             self.say(f"a CDN or proxy before the target may keep these for a year: purge them there: {' '.join(paths)}")
         stanzas = (stanza for decided in plans.values() for stanza in decided.dropped)

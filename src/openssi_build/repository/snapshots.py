@@ -53,10 +53,10 @@ def read_snapshot(repository: Path, number: int) -> Snapshot:
     try:
         return parse_snapshot(path.read_bytes(), number, str(path))
     except OSError as problem:
-        known = snapshot_numbers(repository)
-        if number in known:
+        choices = snapshot_numbers(repository)
+        if number in choices:
             raise Error(f"{path}: damaged: {problem.strerror}", hint=RESTORE) from None
-        numbers = ", ".join(map(str, known)) or "none"
+        numbers = ", ".join(map(str, choices)) or "none"
         raise Error(f"{path.parent}: no such snapshot", hint=f"there are: {numbers}") from None
 
 
@@ -81,8 +81,8 @@ def read_kernel_records(repository: Path) -> dict[str, str]:
 
 def read_newest_snapshot(repository: Path) -> Snapshot | None:
     """Return the newest snapshot, or None when there is none."""
-    known = snapshot_numbers(repository)
-    return read_snapshot(repository, known[-1]) if known else None
+    numbers = snapshot_numbers(repository)
+    return read_snapshot(repository, numbers[-1]) if numbers else None
 
 
 def stage_snapshot(repository: Path) -> Path:

@@ -42,7 +42,7 @@ class PackageFile(NamedTuple):
 
 @dataclass(frozen=True)
 class ListedPackage:
-    """A binary or source package with all its versions; what is not said of each is that of the newest one."""
+    """A binary or source package with all its versions; the other fields are those of the newest one."""
 
     name: str
     about: str  # the short description; empty for a source

@@ -44,8 +44,8 @@ def choose_version(
         )
     if len(meant) != 1:
         defect = "several versions are published" if meant else "not published"
-        known = ", ".join(f"{name}={known}" for known in sorted(versions)) or "none of that name"
-        raise Error(f"{' '.join(filter(None, (name, version)))}: {defect}", hint=f"there are: {known}")
+        choices = ", ".join(f"{name}={other}" for other in sorted(versions)) or "none of that name"
+        raise Error(f"{' '.join(filter(None, (name, version)))}: {defect}", hint=f"there are: {choices}")
     (version,) = meant
     return ChosenVersion(
         version,
@@ -56,12 +56,12 @@ def choose_version(
 
 def _list_dropped(repository: Path, withdrawn: Sequence[Withdrawal], name: str) -> list[PackageChange]:
     """Return the packages ``name`` that kept snapshots have dropped and nobody has withdrawn: `inv rollback` publishes them again."""
-    known = {entry[:3] for entry in withdrawn}
+    identities = {entry[:3] for entry in withdrawn}
     return [
         change
         for number in snapshots.snapshot_numbers(repository)[1:]  # the files that the first one dropped are gone
         for change in snapshots.read_changes(repository, number).dropped
-        if change.package == name and change.paths and change[:3] not in known
+        if change.package == name and change.paths and change[:3] not in identities
     ]
 
 
@@ -99,7 +99,7 @@ def record_withdrawal(
     for identity, entry in new.items():
         if entry.architecture == "source":
             files = _read_source_files(repository, entry.package)
-            gone = {known.version for known in (*withdrawn, entry) if known.package == entry.package}
+            gone = {withdrawal.version for withdrawal in (*withdrawn, entry) if withdrawal.package == entry.package}
             users = {path: version for version, paths in files.items() if version not in gone for path in paths}
             public = {(files[version][path], Path(path).name): path for path, version in users.items()}
             new[identity] = entry._replace(paths=tuple(sorted(files[entry.version].keys() - users.keys())))

@@ -39,7 +39,7 @@ class RepositoryWriter:
     ``date`` (seconds since 1970) defaults to SOURCE_DATE_EPOCH, else now. ``say`` prints a line: the holder of the lock while
     another writer has it, and each package that is too old to be kept. ``info_change`` allows a Release that clients must accept:
     see retired.refuse_info_changes(). ``own_names`` are names of packages (``lib*``: a beginning) that are allowed beside those of
-    ``settings``, but not for packages that were built elsewhere: clients would upgrade to these. With ``dry_run`` the changes are said instead of made, and the result is the public snapshot.
+    ``settings``, but not for packages that were built elsewhere: clients would upgrade to these. With ``dry_run`` the changes are printed instead of made, and the result is the public snapshot.
     With ``pages`` the web page and the other files beside the indexes follow each snapshot, under the same lock.
     """
 

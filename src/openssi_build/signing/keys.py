@@ -381,17 +381,17 @@ def revoke_keys(project: Project, *, name: str = "", algorithm: str = "ed25519")
 
 def _take_standby_key(project: Project) -> tuple[str, str]:
     """Return the fingerprint of the standby key whose secret key is there, and its entry of [signing] carry; Error when none is."""
-    known = _find_standby_keys(project)
-    for fingerprint, entry in known.items():
+    standby_keys = _find_standby_keys(project)
+    for fingerprint, entry in standby_keys.items():
         path = _standby_path(project, fingerprint)
         if path.is_file():
             with GpgHome() as home:
                 home.receive(path.read_bytes(), str(path))
                 signers.check_secret_keys(home, [fingerprint], str(path), _COPY_BACK)
             return fingerprint, entry
-    if known:
+    if standby_keys:
         raise Error(
-            f"{_standby_path(project, next(iter(known)))}: the standby key is not there",
+            f"{_standby_path(project, next(iter(standby_keys)))}: the standby key is not there",
             hint=_COPY_BACK,
         )
     raise Error(

@@ -162,9 +162,9 @@ def _check_parts(key: PublicKey, parts: Sequence[KeyPart], date: int, expired: s
     last = None if None in ends else max(filter(None, ends))
     if last is not None and last <= date:
         raise Error(f"{name}: the key expired on {format_day(last)}", hint=expired)
-    made = min(part.created for part in able)
-    if made > date:
-        moments = [time.strftime("%F %T", time.gmtime(when)) for when in (made, date)]
+    creation = min(part.created for part in able)
+    if creation > date:
+        moments = [time.strftime("%F %T", time.gmtime(when)) for when in (creation, date)]
         raise Error(
             f"{name}: the key was made on {moments[0]} and is to sign with the date {moments[1]}",
             hint="unset SOURCE_DATE_EPOCH or set it to a later time; if it is not set, check the clock",
@@ -175,8 +175,8 @@ def find_primary_keys(home: GpgHome, keys: Sequence[str]) -> tuple[str, ...]:
     """Return the fingerprints of the primary keys of ``keys``, of which those that end in ``!`` may be subkeys."""
     if not any(key.endswith("!") for key in keys):
         return tuple(keys)
-    known = {part.fingerprint: key.fingerprint for key in home.list_keys() for part in key.parts}
-    return tuple(dict.fromkeys(known.get(key.rstrip("!"), key.rstrip("!")) for key in keys))
+    primaries = {part.fingerprint: key.fingerprint for key in home.list_keys() for part in key.parts}
+    return tuple(dict.fromkeys(primaries.get(key.rstrip("!"), key.rstrip("!")) for key in keys))
 
 
 def _last_line(problem: CommandError) -> str:
@@ -328,15 +328,15 @@ def _from_keyring(settings: SigningSettings, root: Path, also: Mapping[str, byte
 
 def check_secret_keys(home: GpgHome, fingerprints: Sequence[str], where: str, hint: str) -> None:
     """Raise Error, naming ``where``, unless ``home`` has the secret keys ``fingerprints``; those of subkeys end in ``!``."""
-    known = {part.fingerprint: key.fingerprint for key in home.list_keys(secret=True) for part in key.parts}
+    primaries = {part.fingerprint: key.fingerprint for key in home.list_keys(secret=True) for part in key.parts}
     for name in fingerprints:
         fingerprint = name.rstrip("!")
-        if fingerprint not in known:
+        if fingerprint not in primaries:
             raise Error(f"{where}: no secret key {fingerprint}", hint=hint)
-        if fingerprint == name and known[fingerprint] != fingerprint:
+        if fingerprint == name and primaries[fingerprint] != fingerprint:
             raise Error(
                 f"{where}: {fingerprint} is a subkey",
-                hint=f"name its key, {known[fingerprint]}, or {fingerprint}! to sign with this subkey alone",
+                hint=f"name its key, {primaries[fingerprint]}, or {fingerprint}! to sign with this subkey alone",
             )
 
 

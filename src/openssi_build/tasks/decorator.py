@@ -105,8 +105,8 @@ def task(
                 print(f"error: {file_error(problem)}", file=sys.stderr)
                 sys.exit(1)
 
-        made: Any = tasks.task(guarded, klass=WordTask, help=dict(texts), iterable=[word] if several else [])
-        made.word, made.several = word, several
-        return made
+        new_task: Any = tasks.task(guarded, klass=WordTask, help=dict(texts), iterable=[word] if several else [])
+        new_task.word, new_task.several = word, several
+        return new_task
 
     return decorate

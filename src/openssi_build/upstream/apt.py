@@ -170,22 +170,22 @@ class Apt:
         self.update()
         words = list(dict.fromkeys(names))
         noted = self._shown()
-        known = dict(noted)
+        records = dict(noted)
         packages: dict[str, DebianPackage] = {}
         for word in words:
             chosen = self.chosen_versions.get(word)
             for asked in [f"{word}={chosen}", word] if chosen else [word]:
-                package = known.get(asked) or self._show_candidate(asked)
+                package = records.get(asked) or self._show_candidate(asked)
                 if package:
-                    packages[word] = known[asked] = package
+                    packages[word] = records[asked] = package
                     break
             else:
                 raise UnknownPackageError(
                     f"{word}: not in Debian {self.suite} ({self.architecture})",
                     hint="a version may have left the mirror",
                 )
-        if known.keys() - noted.keys():
-            notes = {"lists": self.lists, "packages": {word: asdict(package) for word, package in known.items()}}
+        if records.keys() - noted.keys():
+            notes = {"lists": self.lists, "packages": {word: asdict(package) for word, package in records.items()}}
             files.write_file(self.root / "shown.json", json.dumps(notes), durable=False)
         return packages
 

@@ -103,7 +103,7 @@ class Chroot:
             self._remove()
 
     def _make_root(self) -> None:
-        # What inv --keep leaves outlives this process and its trees.
+        # A chroot that inv --keep leaves outlives this process and its trees.
         if not keep.keeps_failures(Exception) and supports_overlays(self.path.parent):
             trees = self.tarball.absolute().parent / "trees"
             mount_overlay(hold_tree(trees / hash_once(self.tarball), self._unpack), self.path.parent)

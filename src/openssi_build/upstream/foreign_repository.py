@@ -31,7 +31,7 @@ def download_repository(
     """
     text = _read_sources(sources)
     places: dict[str, Path] = {}  # the directory of each component; that of a plain directory has no name
-    known: set[tuple[str, str, str]] = set()
+    identities: set[tuple[str, str, str]] = set()
 
     def download(root: Path, command: list[str], packages: Iterable[tuple[str, str]]) -> None:
         """Run the apt-get ``command`` for ``packages``, each a component and the words that mean a package."""
@@ -47,7 +47,7 @@ def download_repository(
     for architecture in architectures:
         root = _update_lists(directory, text, architecture, sources)
         packages = list(_read(root, "Packages", sources))
-        known |= _identify(packages)
+        identities |= _identify(packages)
         download(root, ["download"], (
             (component, f"{package['Package']}:{package['Architecture']}={package['Version']}")
             for component, package in packages
@@ -58,8 +58,8 @@ def download_repository(
     ))  # fmt: skip
     for architecture in sorted(_list_architectures(root) - {"all", "source", *architectures}):
         with contextlib.suppress(Error):  # a partial mirror lacks them
-            known |= _identify(_read(_update_lists(directory, text, architecture, sources), "Packages", sources))
-    counts = Counter(architecture for _, _, architecture in known if architecture not in ("all", *architectures))
+            identities |= _identify(_read(_update_lists(directory, text, architecture, sources), "Packages", sources))
+    counts = Counter(architecture for _, _, architecture in identities if architecture not in ("all", *architectures))
     for architecture, count in sorted(counts.items()):
         say(f"left out: {count} packages for {architecture}, which is not in 'architectures' in openssi.toml")
     if not places:

@@ -32,11 +32,11 @@ def find_unmet_dependencies(
 
 def _unmet_lines(report: str, packages: Iterable[tuple[str, str]]) -> Iterable[str]:
     """Yield a line for each unmet dependency of ``packages`` (names and versions) in the output of `apt-cache unmet`."""
-    known = set(packages)
+    candidates = set(packages)
     for block in re.split(r"^Package ", report, flags=re.M)[1:]:
         head, _, body = block.partition("\n")
         match = re.fullmatch(r"(\S+?)(?::\S+)? version (\S+) has an unmet dep:", head)
-        if match and (match[1], match[2]) in known:
+        if match and (match[1], match[2]) in candidates:
             for line in body.splitlines():
                 if line.strip():
                     yield f"{match[1]} {match[2]}: {line.strip()}: not in Debian and not in the repository"

@@ -40,7 +40,7 @@ def find_content_faults(
     content of signatures that are to be written, by path.
     """
     read = (digests or {}).items()
-    known = {
+    own_paths = {
         path: size_and_hash[1] for (path, algorithm), size_and_hash in read if size_and_hash and algorithm == "sha256"
     }
     faults: list[str] = []
@@ -48,7 +48,7 @@ def find_content_faults(
     others: list[str] = []
     try:
         target = _ReadTarget(str(top), top, wait=0)
-        contents = PublishedContents(target, top, keyring, old_keyring, PublishProgress(), known, signatures)
+        contents = PublishedContents(target, top, keyring, old_keyring, PublishProgress(), own_paths, signatures)
         contents.open_snapshots(dropped=True)
         contents.derive_files()
         foreign, dropped, others = contents.find_foreign()

@@ -83,12 +83,14 @@ def _find_keyring_fault(keyring: bytes | None, signers: Iterable[str], keys: byt
     if keyring.startswith(b"-----"):
         return "armored, but apt expects a binary keyring in a file that ends in .gpg"
     try:
-        own, known = (keyrings.export_each_key(keyring, "keyring") for keyring in (keyring, keys))
+        own, trusted_keys = (keyrings.export_each_key(keyring, "keyring") for keyring in (keyring, keys))
     except Error as problem:
         return str(problem)
     if own.keys() != set(signers):
         return f"does not have the keys of Signed-By in Release: {', '.join(sorted(signers))}"
-    if len(keyring) != sum(map(len, own.values())) or any(known.get(name, key) != key for name, key in own.items()):
+    if len(keyring) != sum(map(len, own.values())) or any(
+        trusted_keys.get(name, key) != key for name, key in own.items()
+    ):
         return "has other data than the keys that are trusted here"
     return ""
 

@@ -228,13 +228,13 @@ def _require_repository(tree: PublishedTree, suite: str) -> None:
 def _check_earlier_snapshots(
     tree: PublishedTree, keyring: bytes, report: VerifyReport, say: Callable[[str], None]
 ) -> None:
-    known = earlier_snapshots.list_published_snapshots(tree)
-    if known is None:
+    numbers = earlier_snapshots.list_published_snapshots(tree)
+    if numbers is None:
         say(f"earlier snapshots: not checked: no {snapshot_records.LIST}, which inv build-repo writes")
         return
-    faults = report.add_faults(earlier_snapshots.find_snapshot_faults(tree, known, keyring, report.digests))
-    if known and not faults:
-        say(f"snapshots {known[0]} to {known[-1]}: all files that clients may still request are there")
+    faults = report.add_faults(earlier_snapshots.find_snapshot_faults(tree, numbers, keyring, report.digests))
+    if numbers and not faults:
+        say(f"snapshots {numbers[0]} to {numbers[-1]}: all files that clients may still request are there")
 
 
 def _find_older_state(tree: PublishedTree, where: str, report: VerifyReport, project: Project) -> Iterator[str]:
@@ -244,10 +244,10 @@ def _find_older_state(tree: PublishedTree, where: str, report: VerifyReport, pro
     """
     states = freshness.read_published_states(project.root)
     table = registry.find_table(project.settings.publish, where, project.root)
-    known = [states[table.name]] if table and table.name in states else states.values()
-    if not known:
+    target_states = [states[table.name]] if table and table.name in states else states.values()
+    if not target_states:
         return
-    last = min(known, key=lambda state: state.snapshot)
+    last = min(target_states, key=lambda state: state.snapshot)
     numbers = earlier_snapshots.list_published_snapshots(tree)
     read_inrelease = partial(earlier_snapshots.read_inrelease, tree)
     if numbers and (fault := freshness.find_descent_fault(numbers, read_inrelease, last)):
@@ -264,20 +264,22 @@ def _check_extras(
     """Check the files that only ``inv build-repo`` writes, in a tree whose signed Releases say that it did."""
     if not report.numbered:
         return
-    known = earlier_snapshots.list_published_snapshots(tree)
+    numbers = earlier_snapshots.list_published_snapshots(tree)
     # A copy by a mirror program has none of these files.
     listed = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
-    if not (known and listed) and any(published_tree.read_tree_file(tree, path) is not None for path in EXTRAS):
+    if not (numbers and listed) and any(published_tree.read_tree_file(tree, path) is not None for path in EXTRAS):
         report.faults.append(f"{snapshot_records.LIST}: does not list the snapshots, though Release is of one")
-    if not known:
+    if not numbers:
         return
     try:
-        newest = earlier_snapshots.read_published_snapshot(tree, known[-1], keys)
+        newest = earlier_snapshots.read_published_snapshot(tree, numbers[-1], keys)
     except Error:  # reported already
         return
-    report.faults += extras.find_extra_faults(tree, project.settings.repository, newest, known, report.signed_by, keys)
+    report.faults += extras.find_extra_faults(
+        tree, project.settings.repository, newest, numbers, report.signed_by, keys
+    )
     own = isinstance(tree, published_tree.DirectoryTree) and tree.top.resolve() == project.repo.resolve()
-    missing = snapshot_records.find_missing_snapshot(known, newest)
+    missing = snapshot_records.find_missing_snapshot(numbers, newest)
     if missing and not own:  # from there, inv pull may have left out snapshots of a revoked key
         report.faults.append(f"{snapshot_records.DIRECTORY}/{missing}: missing, but snapshot {newest.number} names it")
     # The records of held kernels are in the checkout's repository, and are published from there.

@@ -39,7 +39,7 @@ def main(kind: str, base: Path) -> None:
             assert (top / "dists/trixie/InRelease").read_bytes() == before
             run.run(["mount", "-o", "remount,size=40m", top])
             result = publish_tree(base / "repo", target, settings.RepositorySettings())
-            assert result.kept > 0
+            assert result.unchanged_count > 0
         assert (top / "dists/trixie/InRelease").read_bytes() == (base / "repo/dists/trixie/InRelease").read_bytes()
     print("the old one stayed, then the new one came")
 

@@ -82,9 +82,9 @@ def find_target_settings(
             return settings.PublishSettings(name=name, to=name)
         except ValueError:  # openssi.toml is checked by the same rule
             raise _wrong_address(name, "one line of text, without blanks around it") from None
-    known = ", ".join(table.name for table in configured) or "none"
+    choices = ", ".join(table.name for table in configured) or "none"
     raise Error(
-        f"{name}: no [[publish]] target of that name in openssi.toml (there are: {known}) and no address",
+        f"{name}: no [[publish]] target of that name in openssi.toml (there are: {choices}) and no address",
         hint=f"give a name, or {settings.ADDRESSES}",
     )
 
@@ -98,7 +98,7 @@ def open_target(table: settings.PublishSettings, root: Path) -> Target:
         if scheme not in _SCHEMES:
             raise Error(
                 f"{table.to}: no such kind of target",
-                hint=f"a directory, HOST:/DIRECTORY, or {', '.join(f'{known}://' for known in _SCHEMES)}",
+                hint=f"a directory, HOST:/DIRECTORY, or {', '.join(f'{prefix}://' for prefix in _SCHEMES)}",
             )
         return _SCHEMES[scheme](table, root)
     if table.to.startswith("~"):

@@ -164,7 +164,7 @@ class SshTarget:
             f'if test -L {LOCK} || {{ test -e {LOCK} && ! test -f {LOCK}; }}; then echo "{LOCK}: expected a file"; exit 46; fi; '
             f"exec 9<>{LOCK} && "  # a pipe that is put there now does not block this, unlike >>
             f'{{ flock -n 9 || {{ echo "waiting $(cat {LOCK})"; flock -w {self._wait:g} 9; }} || {{ echo "held $(cat {LOCK})"; exit 45; }}; }} && '
-            # What has its name by now may be a link.
+            # A link may have replaced the file by now.
             f'if test -L {LOCK} || ! test {LOCK} -ef /proc/self/fd/9; then echo "{LOCK}: replaced meanwhile"; exit 46; fi; '
             f"echo {holder} >/proc/self/fd/9 && echo locked && cat"
         )

@@ -38,6 +38,7 @@ def parse_entry(item: bytes) -> str:
 def _read_entry(packed: bytes) -> list[str]:
     """Return the lines of the newest entry, with printable characters alone, or nothing."""
     try:
+        # Not by core.compression: only the beginning is needed.
         text = zlib.decompressobj(31).decompress(packed, _LONGEST).decode(errors="replace")
     except zlib.error:
         return []

@@ -73,7 +73,7 @@ def parse_deb_control(text: bytes, where: str, accepted: Collection[str] = ()) -
 
 
 def parse_usual_control(text: bytes) -> BinaryEntry | None:
-    """Return what parse_any_control() does, in a third of the time; None unless ``text`` is in ASCII and of the usual form."""
+    """Return the same entry as parse_any_control(), in a third of the time; None unless ``text`` is in ASCII and of the usual form."""
     plain = len(text) <= LONGEST_WORD and text.isascii() and 0 not in text and END_OF_FILE not in text
     usual = plain and _USUAL.fullmatch(text)
     if not usual:

@@ -1,6 +1,6 @@
 """Reading binary packages: ar, then tar, then the control file, with one read and one decompression.
 
-Formats: deb(5), and POSIX.1-1988 ustar with GNU's long names. What dpkg unpacks is read, and what it does not unpack is refused. Every malformed
+Formats: deb(5), and POSIX.1-1988 ustar with GNU's long names. A package is read if dpkg unpacks it, and refused if not. Every malformed
 input raises Error, and nothing else, with ``where`` in front. The readers are our own: with them `inv bench repo` indexes a pool in two thirds of the time of
 apt-ftparchive, while python-debian's DebFile takes 19 times as long for a control file. The decompressors are not those
 of core/compression: control.tar is decompressed only up to the control file, which is most of the time per package.

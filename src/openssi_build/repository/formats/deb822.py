@@ -52,7 +52,7 @@ _REFUSED = dict.fromkeys(
     (b"Recommended", b"Optional", b"Revision", b"Package-Revision", b"Package_Revision"),
     "obsolete: dpkg reads this field, apt does not",
 )
-# What _check_rare_fields() looks at: among them all fields with names of one character.
+# The fields that _check_rare_fields() looks at: among them all with names of one character.
 _RARE = frozenset((*_CHOICES, *_REFUSED, *(bytes([code]) for code in range(33, 127))))
 # The fields that are looked at, as they are spelled in the indexes; dpkg ignores case.
 _SPELLED = {name.lower(): name for name in (

@@ -83,7 +83,7 @@ class ChunkStore:
         return text
 
     def read_unchecked(self, name: str) -> bytes:
-        """Return what is stored as the text of a chunk, for a caller that has another hash of it; StaleCache when it is missing."""
+        """Return the text of a chunk without hashing it, for a caller that has another hash of it; StaleCache when it is missing."""
         text = read_private_file(f"{self.directory}/{name}")
         if text is None:
             raise StaleCache(f"{self.directory / name}: no such chunk, or that of another user")

@@ -255,6 +255,6 @@ def read_suite_items(
 def find_suite_items(
     tables: Mapping[str, IndexTable], suite: SuiteSettings, select: Callable[[str], bool], keys: Sequence[bytes]
 ) -> dict[str, list[bytes]]:
-    """Return what read_suite_items() does, but from ``tables``, and only the items with these ``keys``."""
+    """Return the items with these ``keys`` of each table of ``suite``, like read_suite_items(), but from ``tables``."""
     names = filter(select, (parts[0] for parts in suite_layout(suite).values()))
     return {name: list(chain.from_iterable(tables[name].find(keys).values())) for name in names}

@@ -12,6 +12,7 @@ from support.commands import invoke
 from openssi.cluster import parallel_commands, remote_commands, services
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import (
+    loadlevel,
     mkglobalfile,
     mklocalfile,
     ssi_addnode,
@@ -61,6 +62,7 @@ def answer(number: int, argv: list[str], **_: object) -> NodeResult:
         (mklocalfile, ["/etc/motd"], ["+ /cluster/node2/etc/motd (copy of /etc/motd)", "~ /etc/motd -> /cluster/self/etc/motd"]),
         (mkglobalfile, ["--node", "earth", "/etc/issue"], ["~ /etc/issue (the copy of node 2)", "- /cluster/node1/etc/issue"]),
         (ssi_swap, ["2", "/dev/sdb"], ["! onnode 2 mkswap /dev/sdb1", "+UUID=of-the-new-swap-space\tnone\tswap\tsw,nofail,x-ssi.node=2\t0\t0"]),
+        (loadlevel, ["-w", "earth", "refuse"], ["--- /dev/null", "+refuse = [2] # nodes that take nothing from others"]),
         (ssi_timesync, [], ["node 2: +0.250000 s from the init node's clock; it would be set"]),
         (ssi_ksync, [], ["nothing changes"]),
         (ssi_rotate_keys, [], ["~ /cluster/etc/serf-key (a new key)"]),

@@ -27,6 +27,7 @@ from openssi.commands import (
 )
 from openssi.commands.completions import stub_table
 from openssi.commands.parsers import load_parser
+from openssi.core import run
 
 COMMANDS = sorted(
     path.stem
@@ -50,13 +51,9 @@ def test_every_stub_has_help_and_version() -> None:
 
 
 @pytest.mark.parametrize("name", ["ssi-addnode", "openssi-config-node"])
-def test_the_old_name_of_ssi_addnode_is_its_own(
-    name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr("sys.argv", [f"/usr/sbin/{name}"])
-    with pytest.raises(SystemExit):
-        ssi_addnode.main(["--version"])
-    assert capsys.readouterr().out == f"{name} (OpenSSI) {openssi.__version__}\n"
+def test_the_old_name_of_ssi_addnode_is_its_own(name: str) -> None:
+    version = run.output([sys.executable, ROOT / "sbin" / name, "--version"], env={"PYTHONPATH": str(ROOT / "src")})
+    assert version.decode() == f"{name} (OpenSSI) {openssi.__version__}\n"
 
 
 def test_every_internal_program_has_help_and_version() -> None:

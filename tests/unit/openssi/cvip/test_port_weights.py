@@ -75,6 +75,15 @@ def test_the_commands_write_what_the_nodes_read(tree: Path, monkeypatch: pytest.
     assert read_cvip_settings(tree) == CvipSettings((1,), rules)
 
 
+def test_a_dry_run_prints_the_rule_and_writes_nothing(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = machine_tree.picture(tree)
+    assert run_command("setport_weight", ["--start-port=80", "--weight=2", "--dry-run"], monkeypatch) == 0
+    assert "+weight = 2" in capsys.readouterr().out.splitlines()
+    assert machine_tree.picture(tree) == before
+
+
 @pytest.mark.parametrize(
     ("line", "status", "problem"),
     [
