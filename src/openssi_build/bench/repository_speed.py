@@ -255,10 +255,11 @@ class _Bench:
                 peer.prepare()
                 for target in (ours.base / "repo/pool", peer.base / "pool"):
                     self._link(target, pool_directory)
-                samples[count] = ours.publish(), peer.publish(), ours.publish(extra), peer.add(extra)
+                # Each adds while its files are still in memory: the first publish of the other takes minutes.
+                samples[count] = ours.publish(), ours.publish(extra), peer.publish(), peer.add(extra)
         small, large = (samples[count] for count in counts)
         rows = []
-        for title, own, theirs in (("all from nothing", 0, 1), ("add one", 2, 3)):
+        for title, own, theirs in (("all from nothing", 0, 2), ("add one", 1, 3)):
             rows += [
                 BenchRow(
                     f"{counts[1]} packages: {title}", large[own].cpu_s, _WITHOUT_CONTENTS, large[theirs].cpu_s, "s"
@@ -271,7 +272,7 @@ class _Bench:
                     "x",
                 ),
             ]
-        peak = max(large[0].peak_mib, large[2].peak_mib)
+        peak = max(large[0].peak_mib, large[1].peak_mib)
         return [*rows, BenchRow("its peak memory", peak, "limit", _MEMORY_MIB, "MiB", 1.0)]
 
     def _interleaved(self, runs: dict[str, Callable[[int], Sample]]) -> dict[str, list[Sample]]:
