@@ -50,8 +50,8 @@ def print_snapshots(repo: Path, console: Console | None = None, *, as_json: bool
         return
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("snapshot", justify="right")
-    table.add_column("date", no_wrap=True)
-    table.add_column("packages", no_wrap=True)
+    table.add_column("date")
+    table.add_column("packages")
     table.add_column("changes", overflow="fold")
     for row in rows:
         table.add_row(*row.values())
@@ -212,7 +212,7 @@ def withdraw_from_repository(
     Raises Error, with nothing written, unless clients know a key that signs here: perhaps CI alone has it.
     """
     if not why.strip() or not why.isprintable():
-        raise Error(f"--why {why!r}: expected a reason in one line", hint="inv snapshots shows it")
+        raise Error(f"--why {why!r}: expected a reason in one line", hint="the web page and inv snapshots show it")
     name, _, version = package.partition("=")
     with _open_known_signer(project, allowed=allowed) as signer:
         snapshot = _make_writer(project, signer, dry_run=dry_run).withdraw(name, version, why)
@@ -226,7 +226,7 @@ def withdraw_from_repository(
 
 
 def _list_added(repo: Path, snapshot: Snapshot) -> str:
-    added = [snapshot_records.describe_change(change) for change in read_changes(repo, snapshot.number).added]
+    added = list(dict.fromkeys(map(snapshot_records.describe_change, read_changes(repo, snapshot.number).added)))
     return ", ".join(added[:_SHOWN]) + (f" and {len(added) - _SHOWN} more" if len(added) > _SHOWN else "")
 
 

@@ -80,7 +80,7 @@ def test_a_build_of_another_program_is_published_at_once(project: Project, capsy
     snapshot = history.add_packages(project, [str(changes)])
     assert (snapshot.number, snapshot.packages, snapshot.sources) == (2, 2, 1)
     assert {"tool_1.0-1.dsc", "tool_1.0-1_amd64.deb", "one_1.0_amd64.deb"} <= published(project)
-    assert "snapshot 2 has tool 1.0-1, tool 1.0-1; inv publish brings it to the target" in capsys.readouterr().out
+    assert "snapshot 2 has tool 1.0-1; inv publish brings it to the target" in capsys.readouterr().out
     assert not history.add_packages(project, [str(deb), str(source.parent)]).new
     build.build_repository(project)  # the next build keeps them
     assert "tool_1.0-1_amd64.deb" in published(project)
@@ -413,9 +413,8 @@ def test_the_repository_of_another_tool_is_taken_over_and_its_client_goes_on(pro
     assert paths <= {str(path.relative_to(project.repo)) for path in (project.repo / "pool").rglob("*.deb")}
     with serve_directory(project.repo) as uri:
         assert download(uri, "trixie", project.repo / "openssi-archive-keyring.gpg") == before
-    (base / "keyring.gpg").write_bytes(project.repo.joinpath("openssi-archive-keyring.gpg").read_bytes())
-    with serve_directory(base / "public") as uri:
-        sources.write_text(sources.read_text().replace("trixie", "stable").replace(str(project.repo), str(base)))
+    with serve_directory(base / "public") as uri:  # their repository, with our key
+        sources.write_text(sources.read_text().replace("trixie", "stable"))
         sources.write_text(re.sub("URIs: .*", f"URIs: {uri}", sources.read_text()))
         with pytest.raises(Error, match=r"theirs.sources: apt-get update: .*(NO_PUBKEY|not signed|Missing key)"):
             history.add_packages(project, [], sources=str(sources))
@@ -519,6 +518,7 @@ def test_a_takeover_mixes_no_suites_checks_the_signature_and_says_what_it_moves_
         ("Suites: trixie sid\nComponents: non-free", "Suites: sid trixie: expected one"),
         ("Suites: trixie\nComponents: non-free\ntrusted: true", "Trusted: apt would not check the signature"),
         ("Suites: trixie\nComponents: nonfree", "no packages for amd64"),
+        ("Suites: trixie\n\nSigned-By: /gone/key.gpg", "Signed-By: /gone/key.gpg: no such file"),
     ):
         sources.write_text(f"{head}{lines}\n")
         with pytest.raises(Error, match=defect):

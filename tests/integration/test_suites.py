@@ -14,6 +14,7 @@ from support.tools import needs
 
 from openssi.core.errors import Error
 from openssi_build import client_files
+from openssi_build.bench.package_pool import make_deb
 from openssi_build.publish.publisher import publish_tree
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets.directory import DirectoryTarget
@@ -138,8 +139,9 @@ def test_promotion_takes_the_same_files_of_a_whole_source_and_no_others(tmp_path
     assert listed(site, "trixie-testing/main") == ["next 1.0", "other 1.5", "tool 2.0"]
     assert {path: path.stat().st_ino for path in site.repo.glob("pool/**/*") if path.is_file()} == pool
     assert not promote(site, "tool")[0].new, "it is there"
+    assert promote(site, "other", dry_run=True)[1] == ["nothing would change"]
     for name, fault in (
-        ("nothing", r"nothing: not in trixie-testing \(there are: none of that name\)"),
+        ("nothing", r"nothing: not in trixie-testing \(no package has that name\)"),
         ("tool=3", r"tool=3: not in trixie-testing \(there are: tool=2\.0\)"),
     ):
         with pytest.raises(Error, match=fault):
@@ -155,6 +157,44 @@ def test_a_promotion_that_no_client_will_get_is_named(tmp_path: Path) -> None:
     site.publish(site.deb("tool", "2.0"), site.deb("tool", "3.0", "arm64"))
     add(site, site.deb("tool", "1.0"))
     assert promote(site, "tool")[1] == ["warning: trixie has the newer tool 2.0: its clients do not take 1.0"]
+
+
+@pytest.mark.parametrize(
+    ("field", "names", "lacks"),
+    [
+        ("Depends: libc6, lib (>= 2)", ["app"], True),
+        ("Pre-Depends: libc6,\n lib:any(2.0)", ["app"], True),
+        ("Depends: other | lib (>> 1.0)", ["app"], True),
+        ("Depends: lib (>= 2)", ["app", "lib"], False),
+        ("Depends: lib", ["app"], False),
+        ("Depends: lib (>= 2) | old", ["app"], False),
+        ("Depends: lib (>= 3)", ["app"], False),  # the machines that test have it from Debian, too
+        ("Recommends: lib (>= 2)", ["app"], False),
+    ],
+)
+def test_a_dependency_that_stays_in_testing_is_named(tmp_path: Path, field: str, names: list[str], lacks: bool) -> None:
+    site = SmallRepository(tmp_path)
+    with_testing(site)
+    site.publish(site.deb("lib", "1.0"), site.deb("lib", "2.0", "arm64"), site.deb("old", architecture="all"))
+    app = tmp_path / "app.deb"
+    app.write_bytes(make_deb(f"Package: app\nVersion: 1\nArchitecture: amd64\n{field}\nDescription: x\n", {}))
+    add(site, app, site.deb("lib", "2.0"))
+    warning = (
+        "warning: app 1 depends on lib, and trixie has no version that fits: unless Debian has one, promote lib=2.0 too"
+    )
+    assert promote(site, *names)[1] == ([warning] if lacks else [])
+
+
+def test_a_rollback_names_the_suite_that_is_younger_than_its_snapshot(tmp_path: Path) -> None:
+    site = SmallRepository(tmp_path)
+    site.publish(site.deb("one"))
+    with_testing(site)
+    add(site, site.deb("two"))
+    lines: list[str] = []
+    replace(site.writer, say=lines.append).republish(1)
+    assert lines == ["trixie-testing stays as it is: snapshot 1 is older than that suite"]
+    with pytest.raises(Error, match="snapshot 1: older than the suite trixie-testing"):
+        site.writer.republish(1, "trixie-testing")
 
 
 def test_boot_images_of_builds_in_testing_are_promoted(tmp_path: Path) -> None:

@@ -122,7 +122,7 @@ def test_a_version_that_only_older_snapshots_have_is_withdrawn_too(tmp_path: Pat
     for architecture in ("amd64", "arm64"):
         with pytest.raises(Error, match=r"tool 1\.0 was withdrawn"):
             site.publish(site.deb("tool", architecture=architecture))
-    with pytest.raises(Error, match=r"tool 1.0: not published \(there are: tool=1.1\)"):
+    with pytest.raises(Error, match=r"tool 1.0: withdrawn already \(there are: tool=1.1\)"):
         withdraw(site, "tool", "1.0")
     site.publish(site.deb("other"))
     assert withdraw(site, "tool").packages == 1, "the only one that is public"
@@ -137,7 +137,7 @@ def test_a_withdrawn_source_leaves_the_tarball_that_another_revision_has(tmp_pat
         withdraw(site, "tool")
     with pytest.raises(Error, match=r"tool 3: not published \(there are: tool=1.0-1"):
         withdraw(site, "tool", "3")
-    with pytest.raises(Error, match=r"nothing: not published \(there are: none of that name\)"):
+    with pytest.raises(Error, match=r"nothing: not published \(no package has that name\)"):
         withdraw(site, "nothing")
     snapshot = withdraw(site, "tool", "1.0-1")
     assert (snapshot.packages, snapshot.sources) == (0, 1)

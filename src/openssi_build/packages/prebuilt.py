@@ -117,7 +117,9 @@ def _list_packages(path: Path) -> list[_Listed]:
     if path.suffix == ".changes":
         return [(file, path) for file in _read_changes(path, whole=True)]
     if path.suffix not in PACKAGES:
-        raise Error(f"{path}: not a package", hint=_EXPECTED)
+        raise Error(
+            f"{path}: not a package", hint="inv add --from takes it" if path.suffix == ".sources" else _EXPECTED
+        )
     return [(path, None)]
 
 

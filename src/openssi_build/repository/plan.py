@@ -21,7 +21,7 @@ from openssi_build.repository.pool import IncomingFile, IncomingPackage
 from openssi_build.settings import RepositorySettings
 
 OTHER_BYTES = (
-    "a published version never changes: raise the version, by dch -i in debian/changelog or revision in "
+    "a published version never changes: raise the version, for our own packages by dch -i in debian/changelog or revision in "
     "packaging/derived/*/recipe.toml; while nobody uses the repository: inv build-repo --fresh"
 )
 

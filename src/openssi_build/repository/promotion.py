@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
@@ -12,10 +12,14 @@ from typing import NamedTuple
 from openssi.core.errors import Error
 from openssi_build.repository import image_versions, plan
 from openssi_build.repository.formats import own_stanzas
+from openssi_build.repository.formats.relations import Dependency, list_dependencies
 from openssi_build.repository.image_versions import CURRENT, SUMS, ListedImages, PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.tables import has_stanzas
 from openssi_build.settings import RepositorySettings
+
+# By operator of a relation: how an installed version may compare with the one that it names, deb-control(5).
+_SIGNS = {"<<": (-1,), "<=": (-1, 0), "<": (-1, 0), "=": (0,), "": (0,), ">=": (0, 1), ">": (0, 1), ">>": (1,)}
 
 
 @dataclass
@@ -86,7 +90,53 @@ def choose_packages(
                     f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
                 )
     chosen.remarks += _warn_of_newer(tables, to, taken)
+    chosen.remarks += _warn_of_dependencies(tables, to, published, sources)
     return chosen
+
+
+def _warn_of_dependencies(
+    tables: Mapping[str, IndexTable],
+    suite: str,
+    published: Mapping[str, Sequence[_Published]],
+    sources: Set[tuple[bytes, bytes]],
+) -> list[str]:
+    """Return a line for each dependency of the ``published`` packages of ``sources`` that only others of them meet, and ``suite`` not."""
+    binaries = [package for package in chain.from_iterable(published.values()) if package.architecture != "source"]
+    needs = [
+        (package, alternatives)
+        for package in binaries
+        if package.source in sources
+        for alternatives in list_dependencies(package.stanza)
+        if any(dependency.name in published for dependency in alternatives)
+    ]
+    names = {dependency.name.encode() for _, alternatives in needs for dependency in alternatives}
+    offers: dict[str, list[_Published]] = {}  # of ``suite`` after the promotion
+    for package in chain(_list_published(tables, suite, names), (one for one in binaries if one.source in sources)):
+        offers.setdefault(package.name, []).append(package)
+    lines = set()
+    for package, alternatives in needs:
+        if not _find_provider(package, alternatives, offers) and (
+            other := _find_provider(package, alternatives, published)
+        ):
+            lines.add(
+                f"warning: {package.name} {package.version} depends on {other.name}, and {suite} has no version that fits: "
+                f"unless Debian has one, promote {other.name}={other.version} too"
+            )
+    return sorted(lines)
+
+
+def _find_provider(
+    package: _Published, alternatives: Sequence[Dependency], offers: Mapping[str, Sequence[_Published]]
+) -> _Published | None:
+    """Return a binary package of ``offers``, by name, that is one of the ``alternatives`` that ``package`` depends on."""
+    for name, operator, version in alternatives:
+        for other in reversed(offers.get(name, ())):
+            fits = "all" in (package.architecture, other.architecture) or package.architecture == other.architecture
+            if fits and other.architecture != "source":
+                order = plan.compare_versions(other.version, version) if version else 0
+                if (order > 0) - (order < 0) in _SIGNS[operator]:
+                    return other
+    return None
 
 
 def _warn_of_newer(
@@ -113,9 +163,12 @@ def _select_suite(tables: Mapping[str, IndexTable], suite: str) -> Iterable[tupl
             yield component, table
 
 
-def _list_published(tables: Mapping[str, IndexTable], suite: str) -> Iterable[_Published]:
+def _list_published(
+    tables: Mapping[str, IndexTable], suite: str, names: Set[bytes] | None = None
+) -> Iterable[_Published]:
+    """Yield the packages and sources of ``suite``: all, or those with these ``names``."""
     for component, table in _select_suite(tables, suite):
-        for stanza in table.items():
+        for stanza in table.items() if names is None else chain.from_iterable(table.find(names).values()):
             name, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
             yield _Published(component, name, version, architecture, own_stanzas.stanza_source(stanza), stanza)
 
@@ -148,4 +201,4 @@ def _find_images(
 
 def _describe_versions(published: Mapping[str, Sequence[_Published]], name: str) -> str:
     versions = dict.fromkeys(f"{name}={package.version}" for package in published.get(name, ()))
-    return f"there are: {', '.join(versions) or 'none of that name'}"
+    return f"there are: {', '.join(versions)}" if versions else "no package has that name"

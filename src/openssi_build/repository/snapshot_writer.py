@@ -138,11 +138,16 @@ class SnapshotWriter:
         if self.before and same and self.before.identity == self.identity and not self._needs_renewal():
             if renewed or self.reader.has_new_notes:
                 self._save(self.tables)
-            return self.before
+            return self._leave_unchanged(self.before)
         self.withdrawn = withdrawn.readmit_files(self.repo, self.withdrawn, added, self.say)
         changes, gone = self._list_changes(plans, edited)
         note = ", ".join(filter(None, (note if self.before else "first publish", gone)))
         return self._publish(edited, added, boot, changes, note)
+
+    def _leave_unchanged(self, public: Snapshot) -> Snapshot:
+        if self.dry_run:
+            self.say("nothing would change")
+        return public
 
     def _read_current_images(self) -> list[dict[str, str]]:
         return [snapshot.current for snapshot in snapshots.read_snapshots(self.repo)]
@@ -271,7 +276,13 @@ class SnapshotWriter:
             if configured.prefix in target.releases and suite in ("", configured.codename)
         )
         if not chosen:
-            raise Error(f"snapshot {target.number}: no suite {suite} in it and in openssi.toml")
+            self.settings.find_suite(suite)
+            raise Error(
+                f"snapshot {target.number}: older than the suite {suite}", hint="inv snapshots lists later ones"
+            )
+        for other in () if suite else self.settings.suites:
+            if other.prefix not in chosen:
+                self.say(f"{other.codename} stays as it is: snapshot {target.number} is older than that suite")
         read = tables.read_published_tables(self.repo / target.directory, self.settings, self.store)
         edited = {name: read[name] if f"dists/{name}".startswith(chosen) else self.tables[name] for name in self.tables}
         edited = self._leave_out_withdrawn(edited)
@@ -281,7 +292,7 @@ class SnapshotWriter:
         boot |= {place: versions for place, versions in listed.items() if place.startswith(chosen)}
         assert self.before  # it has snapshots
         if old == new and boot == self.boot:
-            return self.before
+            return self._leave_unchanged(self.before)
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
         self.files = placing.PoolFiles(edited)
         self.files.check(self.repo)

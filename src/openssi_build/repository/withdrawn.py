@@ -43,9 +43,11 @@ def choose_version(
             hint="inv build-repo replaces them; the old ones stay as long as older snapshots: replace keys that they hold",
         )
     if len(meant) != 1:
-        defect = "several versions are published" if meant else "not published"
-        choices = ", ".join(f"{name}={other}" for other in sorted(versions)) or "none of that name"
-        raise Error(f"{' '.join(filter(None, (name, version)))}: {defect}", hint=f"there are: {choices}")
+        is_withdrawn = any(entry.package == name and version in ("", entry.version) for entry in withdrawn)
+        defect = "several versions are published" if meant else "withdrawn already" if is_withdrawn else "not published"
+        choices = ", ".join(f"{name}={other}" for other in sorted(versions))
+        hint = f"there are: {choices}" if choices else "no package has that name"
+        raise Error(f"{' '.join(filter(None, (name, version)))}: {defect}", hint=hint)
     (version,) = meant
     return ChosenVersion(
         version,

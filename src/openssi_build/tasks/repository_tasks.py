@@ -213,7 +213,7 @@ def promote(
     word="package",
     help={
         "package": "NAME=VERSION, or NAME if there is one version",
-        "why": "the reason, which inv snapshots shows",
+        "why": "the reason; it is public: the web page and its feed show it",
         "older": _OLDER,
         "expired": _EXPIRED,
         "future": _FUTURE,

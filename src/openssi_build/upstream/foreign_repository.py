@@ -88,6 +88,9 @@ def _read_sources(sources: Path) -> str:
             f"{sources}: Suites: {' '.join(sorted(suites))}: expected one, since all its packages go to one of ours",
             hint="take each over by itself, with --suite",
         )
+    for keyring in _list_words(text, "Signed-By"):
+        if re.fullmatch(r"/\S+\.(gpg|asc|pgp)", keyring) and not Path(keyring).is_file():
+            raise Error(f"{sources}: Signed-By: {keyring}: no such file", hint="put their public key there")
     for field in _UNSIGNED:
         if _list_words(text, field) - {"no"}:
             raise Error(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, MutableMapping
+from typing import NamedTuple
 
 from openssi.core.errors import Error
 
@@ -48,6 +49,22 @@ USUAL_RELATIONS = re.compile(
     rb"(?:(?:Pre-Depends|Depends|Recommends|Suggests|(?:Conflicts|Breaks|Replaces|Provides)(?![^\n|]*+\|))"
     rb": (?:%s(?:(?:,| \|) (?!\n)|(?=\n)))+\n)*" % _USUAL_REFERENCE
 )
+
+
+class Dependency(NamedTuple):
+    """One alternative of a dependency; ``operator`` and ``version`` are empty if any version will do."""
+
+    name: str
+    operator: str
+    version: str
+
+
+def list_dependencies(stanza: bytes) -> list[list[Dependency]]:
+    """Return the alternatives of each entry in Pre-Depends and Depends of a stanza that check_relations() has taken."""
+    values = re.findall(r"\n(?:Pre-)?Depends:(.*(?:\n[ \t].*)*)", stanza.decode())
+    alternative = r"([^\s:(|]+)[^(|]*(?:\(\s*([<=>]*)\s*([^\s)]+)\s*\))?"
+    entries = (entry for value in values for entry in value.split(","))
+    return [[Dependency(*parts) for parts in re.findall(alternative, entry)] for entry in entries]
 
 
 def check_relations(fields: MutableMapping[bytes, bytes], where: str, forms: Mapping[bytes, bytes] = OF_BINARY) -> None:
