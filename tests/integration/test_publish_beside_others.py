@@ -22,6 +22,7 @@ from openssi.core.errors import Error
 from openssi_build.publish import tree
 from openssi_build.publish.publisher import OWN, STATE, publish_tree
 from openssi_build.publish.targets.base import LARGEST_RECORD, LOCK, Advance, Target
+from openssi_build.publish.targets.directory import DirectoryTarget
 from openssi_build.publish.tree import TreeItem
 
 pytestmark = pytest.mark.integration
@@ -337,3 +338,20 @@ def test_a_lock_that_becomes_a_link_while_a_publisher_waits_is_not_followed(end:
         with end.open() as target, pytest.raises(Error, match="replaced meanwhile"), target.lock(replace_lock):
             pass
     assert victim.read_bytes() == b"x"
+
+
+@pytest.mark.parametrize("defect", ["missing", "longer", "other bytes"])
+def test_a_pool_that_differs_from_its_signed_index_is_not_uploaded(defect: str, tmp_path: Path) -> None:
+    site = SignedRepository(tmp_path / "ours")
+    site.add("probe", "1.0")
+    [package] = site.repo.glob("pool/**/probe_*.deb")
+    content = package.read_bytes()
+    package.unlink()
+    if defect != "missing":
+        package.write_bytes(content + b"?" if defect == "longer" else content[::-1])
+    with (
+        DirectoryTarget("www", tmp_path / "target", wait=60) as target,
+        pytest.raises(Error, match=f"^{package}: .*signed"),
+    ):
+        publish_tree(site.repo, target, site.settings)
+    assert not (tmp_path / "target/pool").exists()

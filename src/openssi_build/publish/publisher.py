@@ -9,8 +9,9 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 
 from openssi.core import files
@@ -19,7 +20,9 @@ from openssi_build.publish import tree
 from openssi_build.publish.places import is_repository_path
 from openssi_build.publish.targets.base import Advance, Target
 from openssi_build.publish.tree import TreeItem
-from openssi_build.repository import retention
+from openssi_build.repository import retention, retired
+from openssi_build.repository.formats.own_stanzas import stanza_files
+from openssi_build.repository.index import tables
 from openssi_build.repository.snapshot_records import DIRECTORY, NUMBER
 from openssi_build.repository.snapshots import read_changes, read_newest_snapshot, read_snapshots
 from openssi_build.settings import DAY_S, RepositorySettings
@@ -73,7 +76,7 @@ def publish_tree(
 
     After an interruption, another call continues where it stopped. Raises Error, with nothing written, if the repository on
     the target is not an ancestor of ``repo``, because another publisher wrote it, if its Release has a later date, unless
-    ``older_date`` allows that, and if a file that publishing did not put there has the name of one of ``repo``. With ``dry_run``
+    ``older_date`` allows that, if a file of the pool is not as its index says, and if a file that publishing did not put there has the name of one of ``repo``. With ``dry_run``
     nothing is written, not even a lock.
     """
     progress = progress or PublishProgress()
@@ -175,6 +178,7 @@ class _Publisher:
             else:
                 result.uploads.append(item)
                 result.changed.add(item.path)
+        self._check_pool({item.path for item in result.uploads})
         if unrecorded:
             own |= {f"{parent}/" for path in own for parent in _parents(path)}
         new = self._find_new_names(result, listing, obstacles)
@@ -194,6 +198,16 @@ class _Publisher:
         ]
         result.doomed = [path for path in gone if path not in result.deleted]
         return _PublishPlan(result, public, dropped, own | new)
+
+    def _check_pool(self, uploads: Set[str]) -> None:
+        """Raise Error unless the tree has each file of the newest indexes in its size, and those of ``uploads`` with its hash."""
+        for suite in retired.read_suites(self.repo, self.snapshot).values():
+            stanzas = tables.read_suite_items(self.repo / self.snapshot.directory, suite, tables.has_stanzas).values()
+            for path, size, digest in chain.from_iterable(map(stanza_files, chain.from_iterable(stanzas))):
+                item = self.items.get(path)
+                if item is None or item.size != size or (path in uploads and item.sha256 != digest):
+                    defect = "not the file that was signed" if item else "signed, but missing"
+                    raise Error(f"{self.repo / path}: {defect}", hint="put the file back; nothing was written")
 
     def _find_new_names(self, result: PublishResult, listing: Mapping[str, int], obstacles: list[str]) -> set[str]:
         """Return the files and directories that the uploads of ``result`` create; append to ``obstacles`` what prevents that."""
