@@ -6,6 +6,7 @@ import gzip
 import lzma
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from openssi_build.bench import package_pool
 from openssi_build.repository import pool
 from openssi_build.repository.formats import release
 from openssi_build.repository.snapshots import read_changes, read_newest_snapshot
-from openssi_build.settings import DAY_S, RepositorySettings
+from openssi_build.settings import DAY_S, RepositorySettings, SuiteSettings
 
 pytestmark = pytest.mark.integration
 
@@ -224,6 +225,26 @@ def test_a_deb_in_the_pool_that_was_changed_since_is_named(tmp_path: Path) -> No
     with pytest.raises(Error, match=f"{published}: not the file that was published"):
         site.publish(site.deb("two"))
     assert read_newest_snapshot(site.repo).number == 1  # type: ignore[union-attr]
+
+
+@pytest.mark.parametrize("defect", ["published, but missing", "not the file that was published"])
+def test_a_damaged_pool_stops_no_other_package_and_the_next_build_names_it(defect: str, tmp_path: Path) -> None:
+    site = SmallRepository(tmp_path, suite_tables=(SuiteSettings("testing"),))
+    site.writer.publish((), others={"testing/main": [site.deb("one")]})
+    [published] = site.repo.glob("pool/**/*.deb")
+    published.unlink()
+    if "missing" not in defect:
+        shutil.copy(site.deb("one", body=b"other"), published)
+    writer = replace(site.writer, checks_pool=False)
+    assert writer.publish([site.deb("two")]).number == 2
+    with pytest.raises(Error, match=f"{published}: {defect}"):
+        writer.promote(["one"], "testing", "trixie")
+    with pytest.raises(Error, match=f"{published}: {defect}"):
+        site.publish()
+    epoch = site.deb("one", "1:1.0")  # it has the same path in the pool
+    for path in (site.deb("one"), epoch, published):
+        with pytest.raises(Error, match=f"{published}: {defect}"):
+            writer.publish((), others={"trixie/main": [path]})
 
 
 def test_two_files_of_one_version_in_one_call_are_refused_naming_both(tmp_path: Path) -> None:

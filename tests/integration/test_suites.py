@@ -169,6 +169,7 @@ def test_a_promotion_that_no_client_will_get_is_named(tmp_path: Path) -> None:
         ("Depends: lib", ["app"], False),
         ("Depends: lib (>= 2) | old", ["app"], False),
         ("Depends: lib (>= 3)", ["app"], False),  # the machines that test have it from Debian, too
+        pytest.param(f"Depends: lib (<= {'1' * 5000})", ["app"], False, id="more digits than Python compares"),
         ("Recommends: lib (>= 2)", ["app"], False),
     ],
 )

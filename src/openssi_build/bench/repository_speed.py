@@ -54,10 +54,10 @@ class Ours:
             str(path): (status.st_ino, status.st_size, status.st_ctime_ns) for path in paths if (status := path.lstat())
         }
 
-    def nothing(self) -> Sample:
-        """Publish the whole pool again; raises Error if that rewrites anything."""
+    def nothing(self, *packages: Path) -> Sample:
+        """Publish ``packages``, or the whole pool, again; raises Error if that rewrites anything."""
         before = self.state()
-        sample = self.publish()
+        sample = self.publish(*packages)
         if self.state() != before:
             raise Error("publishing without a change has rewritten files")
         return sample
@@ -181,7 +181,9 @@ class _Bench:
             }
         )
         own = median_cpu(adding["ours"])
-        nothing = self._interleaved({"ours": lambda _: self.ours.nothing()})["ours"]
+        nothing = self._interleaved(
+            {"one": lambda _: self.ours.nothing(extra[self.times - 1]), "all": lambda _: self.ours.nothing()}
+        )
         return [
             *(
                 BenchRow("add one, publish, signed", own, name, median_cpu(adding[name]), "s", bar)
@@ -189,7 +191,12 @@ class _Bench:
             ),
             BenchRow("", own, "limit", _ADDING_S, "s", 1.0),
             BenchRow("with the web page", median_cpu(adding["paged"]), "without", own, "s"),
-            BenchRow("nothing changed, not a byte rewritten", median_cpu(nothing), "limit", _NOTHING_S, "s", 1.0),
+            BenchRow(
+                "nothing changed, not a byte rewritten", median_cpu(nothing["one"]), "limit", _NOTHING_S, "s", 1.0
+            ),
+            BenchRow(
+                "given all files of the pool", median_cpu(nothing["all"]), "given one", median_cpu(nothing["one"]), "s"
+            ),
         ]
 
     def _suites(self) -> list[BenchRow]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
 from itertools import chain, starmap
 from pathlib import Path
@@ -23,13 +23,14 @@ _JOURNAL = ".incoming"  # lists the pool files of an unfinished publish; it exis
 
 
 class PoolFiles:
-    """The files that ``tables`` name; ``notes`` are those of save_notes(), and spare check() the reading of a file."""
+    """The files that tables name; ``notes`` are those of save_notes(), and spare check() the reading of a file."""
 
-    def __init__(self, tables: Mapping[str, IndexTable], notes: Path | None = None) -> None:
-        self._notes = set(read_note_lines(notes)) if notes else set()
+    def __init__(self, notes: Path | None = None) -> None:
+        self._path = notes
+        self._notes: set[str] | None = None  # until check()
+        self._hashed: set[tuple[str, str]] = set()  # by check_stanzas(): path and SHA256
         self._added: dict[str, FileNote] = {}  # as lines, 100,000 would take 20 MiB more
         self._by_chunk: dict[str, dict[str, str]] = {}  # suites share most of their chunks
-        self.digests = self.select(tables)  # SHA256 by path
 
     def select(self, tables: Mapping[str, IndexTable]) -> dict[str, str]:
         """Return the SHA256 of the files that ``tables`` name, by path."""
@@ -41,38 +42,56 @@ class PoolFiles:
                 digests |= self._by_chunk[chunk.name]
         return digests
 
-    def check(self, repository: Path) -> bool:
-        """Look at each file in the pool, and hash those that have no note that fits; return True if there was one.
+    def check(self, repository: Path, tables: Mapping[str, IndexTable]) -> bool:
+        """Look at each file of ``tables`` in the pool, and hash those that have no note that fits; return True if there was one.
 
         Raises Error naming a file that is missing or is not the one that was published.
         """
         top = f"{repository}/"
-        old_notes, self._notes = self._notes, set()
+        old_notes = set(read_note_lines(self._path)) if self._path else set()
+        self._notes = set()
         renewed = False
-        for path, digest in self.digests.items():
+        for path, digest in self.select(tables).items():
             try:
                 status = os.stat(top + path)  # noqa: PTH116 - for 10,000 files, making the Path takes longer than stat
+                line = format_note(path, (status.st_size, status.st_mtime_ns, status.st_ino, digest))
             except FileNotFoundError:
-                raise Error(f"{top}{path}: published, but missing", hint="put the file back") from None
-            line = format_note(path, (status.st_size, status.st_mtime_ns, status.st_ino, digest))
-            if line not in old_notes:
-                archive, status = pool.load_file(top + path)
-                if sha256(archive).hexdigest() != digest:
-                    raise Error(
-                        f"{top}{path}: not the file that was published: SHA256 differs", hint="put the file back"
-                    )
-                line, renewed = format_note(path, note_file(status, digest)), True
+                line = None
+            if line is None or line not in old_notes:
+                line, renewed = format_note(path, _check_file(top + path, digest)), True
             self._notes.add(line)
         return renewed
 
+    def check_packages(self, repository: Path, tables: Mapping[str, IndexTable], names: Collection[bytes]) -> None:
+        """Hash the files of all packages and sources of ``tables`` with these ``names``; raises Error as check() does."""
+        for table in (table for name, table in tables.items() if has_stanzas(name)):
+            self.check_stanzas(repository, chain.from_iterable(table.find(names).values()))
+
+    def check_stanzas(self, repository: Path, stanzas: Iterable[bytes]) -> None:
+        """Hash the files of ``stanzas``, each once; raises Error as check() does."""
+        for path, _, digest in chain.from_iterable(map(own_stanzas.stanza_files, stanzas)):
+            if (path, digest) not in self._hashed:
+                _check_file(f"{repository}/{path}", digest)
+                self._hashed.add((path, digest))
+
     def add(self, path: str, note: FileNote) -> None:
         """Take in a file that is about to be published."""
-        self.digests[path] = note.sha256
         self._added[path] = note
 
     def save_notes(self, path: Path) -> None:
-        """Write the notes to ``path``; raises OSError."""
-        write_note_lines(path, chain(self._notes, starmap(format_note, self._added.items())))
+        """Write the notes to ``path``, if check() has made them; raises OSError."""
+        if self._notes is not None:
+            write_note_lines(path, chain(self._notes, starmap(format_note, self._added.items())))
+
+
+def _check_file(path: str, digest: str) -> FileNote:
+    """Hash a published file and return its note; raises Error if it is missing, or its SHA256 is not ``digest``."""
+    if not os.path.lexists(path):
+        raise Error(f"{path}: published, but missing", hint="put the file back")
+    archive, status = pool.load_file(path)
+    if sha256(archive).hexdigest() != digest:
+        raise Error(f"{path}: not the file that was published: SHA256 differs", hint="put the file back")
+    return note_file(status, digest)
 
 
 def place_files(

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from openssi.core.errors import Error
 from openssi_build.repository import image_versions, plan
 from openssi_build.repository.formats import own_stanzas
+from openssi_build.repository.formats.deb822 import LONGEST_NAME
 from openssi_build.repository.formats.relations import Dependency, list_dependencies
 from openssi_build.repository.image_versions import CURRENT, SUMS, ListedImages, PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
@@ -28,6 +29,7 @@ class Promotion:
 
     packages: dict[str, list[Path]] = field(default_factory=dict)
     images: dict[str, list[PublishedImages]] = field(default_factory=dict)
+    stanzas: list[bytes] = field(default_factory=list)  # of the packages
     remarks: list[str] = field(default_factory=list)  # lines about what clients of that suite will not get
 
 
@@ -77,19 +79,23 @@ def choose_packages(
                     f"left out: boot images {version.version}: {to} has no architecture {version.architecture}"
                 )
     architectures = ("all", "source", *settings.find_suite(to).architectures)
-    taken: dict[tuple[bytes, str], str] = {}  # the newest version by name and architecture
-    for package in chain.from_iterable(published.values()):
-        if package.source in sources:
-            if package.architecture in architectures:
-                path = own_stanzas.stanza_files(package.stanza)[0][0]
-                chosen.packages.setdefault(settings.find_place(to, package.component), []).append(repository / path)
-                if package.architecture != "source":
-                    taken[package.name.encode(), package.architecture] = package.version
-            else:
-                chosen.remarks.append(
-                    f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
-                )
-    chosen.remarks += _warn_of_newer(tables, to, taken)
+    taken: dict[tuple[str, str], str] = {}  # the newest version by name and architecture
+    packages = [package for package in chain.from_iterable(published.values()) if package.source in sources]
+    namesakes = list(_list_published(tables, to, {package.name.encode() for package in packages}))
+    present = {(package.component, package.stanza) for package in namesakes}
+    for package in packages:
+        if package.architecture in architectures:
+            if (package.component, package.stanza) not in present:
+                place, path = settings.find_place(to, package.component), own_stanzas.stanza_files(package.stanza)[0][0]
+                chosen.packages.setdefault(place, []).append(repository / path)
+                chosen.stanzas.append(package.stanza)
+            if package.architecture != "source":
+                taken[package.name, package.architecture] = package.version
+        else:
+            chosen.remarks.append(
+                f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
+            )
+    chosen.remarks += _warn_of_newer(namesakes, to, taken)
     chosen.remarks += _warn_of_dependencies(tables, to, published, sources)
     return chosen
 
@@ -132,26 +138,22 @@ def _find_provider(
     for name, operator, version in alternatives:
         for other in reversed(offers.get(name, ())):
             fits = "all" in (package.architecture, other.architecture) or package.architecture == other.architecture
-            if fits and other.architecture != "source":
+            if fits and other.architecture != "source" and len(version) <= LONGEST_NAME:
                 order = plan.compare_versions(other.version, version) if version else 0
                 if (order > 0) - (order < 0) in _SIGNS[operator]:
                     return other
     return None
 
 
-def _warn_of_newer(
-    tables: Mapping[str, IndexTable], suite: str, versions: Mapping[tuple[bytes, str], str]
-) -> list[str]:
-    """Return a line for each package of ``suite`` that is newer than the one of its name and architecture in ``versions``."""
+def _warn_of_newer(packages: Iterable[_Published], suite: str, versions: Mapping[tuple[str, str], str]) -> list[str]:
+    """Return a line for each of the ``packages`` of ``suite`` that is newer than the one of its name and architecture in ``versions``."""
     lines = set()
-    for _, table in _select_suite(tables, suite):
-        for stanza in chain.from_iterable(table.find(name for name, _ in versions).values()):
-            name, other_version, architecture = own_stanzas.stanza_identity(stanza)
-            version = versions.get((name, architecture.decode()))
-            if version and plan.compare_versions(other_version.decode(), version) > 0:
-                lines.add(
-                    f"warning: {suite} has the newer {name.decode()} {other_version.decode()}: its clients do not take {version}"
-                )
+    for package in packages:
+        version = versions.get((package.name, package.architecture))
+        if version and plan.compare_versions(package.version, version) > 0:
+            lines.add(
+                f"warning: {suite} has the newer {package.name} {package.version}: its clients do not take {version}"
+            )
     return sorted(lines)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import pairwise
 from pathlib import Path
 
@@ -14,15 +14,17 @@ from openssi_build.settings import DAY_S, RepositorySettings
 GRACE_DAYS = 30  # how long a client may use a replaced Release that has no Valid-Until
 
 
-def expire_snapshots(repository: Path, current: Snapshot, settings: RepositorySettings, named: Collection[str]) -> None:
+def expire_snapshots(
+    repository: Path, current: Snapshot, settings: RepositorySettings, list_named: Callable[[], Collection[str]]
+) -> None:
     """Remove old index files, old snapshots, and the pool files and boot images that no kept snapshot needs.
 
-    ``named`` are the pool paths that ``current``, the public snapshot, references.
+    ``list_named`` returns the pool paths that ``current``, the public snapshot, references.
     """
     records = snapshots.read_snapshots(repository)
     expired = count_outdated(records, settings, current.date)
     snapshots.remove_old_indexes(repository, records, recent_snapshots(records[expired:], settings, current.date))
-    _remove_expired(repository, records[:expired], records[expired:], named)
+    _remove_expired(repository, records[:expired], records[expired:], list_named)
     snapshots.remove_unused_images(repository)
 
 
@@ -53,7 +55,7 @@ def count_outdated(records: Sequence[Snapshot], settings: RepositorySettings, da
 
 
 def _remove_expired(
-    repository: Path, expired: Sequence[Snapshot], kept: Sequence[Snapshot], named: Collection[str]
+    repository: Path, expired: Sequence[Snapshot], kept: Sequence[Snapshot], list_named: Callable[[], Collection[str]]
 ) -> None:
     """Remove ``expired`` and the pool files that only they reference.
 
@@ -64,7 +66,8 @@ def _remove_expired(
         return
     candidates = {path for snapshot in (*expired[1:], kept[0]) for path in _dropped_paths(repository, snapshot)}
     needed = {path for snapshot in kept[1:] for path in _dropped_paths(repository, snapshot)}
-    doomed = [pool.find_pool_file(repository, path) for path in sorted(candidates - needed - set(named))]
+    unneeded = candidates - needed
+    doomed = [pool.find_pool_file(repository, path) for path in sorted(unneeded and unneeded - set(list_named()))]
     for target in doomed:
         target.unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # not empty

@@ -7,6 +7,7 @@ import json
 import time
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import asdict, replace
+from functools import partial
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
@@ -53,6 +54,7 @@ class SnapshotWriter:
         info_change: bool,
         dry_run: bool,
         own_names: Sequence[str] = (),
+        checks_pool: bool = True,
         discard_cache: bool = False,
     ) -> None:
         self.repo = repo
@@ -62,6 +64,7 @@ class SnapshotWriter:
         self.info_change = info_change
         self.dry_run = dry_run
         self.own_names = own_names
+        self.checks_pool = checks_pool
         tag = sha256(f"{repo}\0{settings.suite}\0{settings.component}\0{tables.CUT}".encode()).hexdigest()[:16]
         self.cache = cache / "repository" / tag
         if discard_cache or (self.cache.exists() and not has_private_content(self.cache)):
@@ -106,9 +109,11 @@ class SnapshotWriter:
     def _load_state(self) -> tuple[placing.PoolFiles, dict[str, IndexTable]]:
         """Return the files of the pool and the tables: from the cache if it is of this state, else from the published tree."""
         if read := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
-            return placing.PoolFiles(read, self.cache / "pool"), read
+            return placing.PoolFiles(self.cache / "pool"), read
         read = tables.read_published_tables(self.repo, self.settings, self.store)
-        return placing.PoolFiles(read), read
+        files = placing.PoolFiles()
+        files.select(read)  # refuses paths outside of the pool: others may have made this tree
+        return files, read
 
     def add(
         self,
@@ -119,7 +124,8 @@ class SnapshotWriter:
         foreign: Set[str] = frozenset(),
     ) -> Snapshot:
         """Add files by SUITE/COMPONENT, those of ``foreign`` built elsewhere; see RepositoryWriter.publish()."""
-        renewed = self.files.check(self.repo)
+        self.checks_pool |= any(path.startswith(f"{self.repo}/") for path in foreign)  # it may be in another's place
+        renewed = self.checks_pool and self.files.check(self.repo, self.tables)
         image_versions.list_image_sums(self.repo, self.boot)
         plans, edited = self._plan_packages(new, foreign)
         added = [package for decided in plans.values() for package in decided.added]
@@ -161,7 +167,9 @@ class SnapshotWriter:
         """
         plans = {place: plan.PackagePlan() for place in new}
         edited = self.tables
-        published = {place: self.files.select(tables.select_place(edited, place)) for place in new if new[place]}
+        # Only files that were checked need not be read again.
+        places = [place for place in new if new[place] and self.checks_pool]
+        published = {place: self.files.select(tables.select_place(edited, place)) for place in places}
         names: set[bytes] = set()
         for part in parts or pool.split_by_name(new):
             packages = self.reader.read_packages(part, published)
@@ -169,6 +177,8 @@ class SnapshotWriter:
             if not names.isdisjoint(new_names):  # a file is not called by its package
                 return self._plan_packages(new, foreign, [new])
             names |= new_names
+            if not self.checks_pool:  # new files may have the paths of these, or be taken from them
+                self.files.check_packages(self.repo, self.tables, new_names)
             self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
             if len(self.settings.places) > 1:
                 plan.refuse_clashes(edited, packages)
@@ -228,6 +238,7 @@ class SnapshotWriter:
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages of one suite in another one; see RepositoryWriter.promote()."""
         chosen = promotion.choose_packages(self.repo, self.tables, self.boot, self.settings, names, source, to)
+        self.files.check_stanzas(self.repo, chosen.stanzas)
         for line in chosen.remarks:
             self.say(line)
         return self.add(chosen.packages, chosen.images, f"promoted from {source}")
@@ -294,8 +305,7 @@ class SnapshotWriter:
         if old == new and boot == self.boot:
             return self._leave_unchanged(self.before)
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
-        self.files = placing.PoolFiles(edited)
-        self.files.check(self.repo)
+        self.files.check(self.repo, edited)
         image_versions.list_image_sums(self.repo, boot)
         changes = publish_changes.compare_stanzas(before, new, self.settings.main_place)
         note = f"{suite} back to {target.number}".strip()
@@ -338,10 +348,7 @@ class SnapshotWriter:
         except BaseException:
             self._undo(snapshot, placed)
             raise
-        for change in changes.dropped:
-            for path in change.paths:
-                self.files.digests.pop(path, None)
-        retention.expire_snapshots(self.repo, snapshot, self.settings, self.files.digests)
+        retention.expire_snapshots(self.repo, snapshot, self.settings, partial(self.files.select, edited))
         placing.close_journal(self.repo)
         withdrawn.remove_withdrawn_files(self.repo, self.withdrawn, edited)
         self._save(edited)

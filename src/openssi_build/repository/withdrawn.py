@@ -163,7 +163,7 @@ def remove_withdrawn_files(repository: Path, withdrawn: Sequence[Withdrawal], cu
     """Remove the files of withdrawn packages, unless a package of the ``current`` tables has the same file."""
     paths = (path for entry in withdrawn for path in entry.paths)
     if left := {path for path in paths if pool.find_pool_file(repository, path).exists()}:
-        for path in left - placing.PoolFiles(current).digests.keys():
+        for path in left - placing.PoolFiles().select(current).keys():
             pool.find_pool_file(repository, path).unlink()
 
 

@@ -16,7 +16,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.source_date import read_source_date
 from openssi_build.cache import read_private_file
-from openssi_build.repository import pool, snapshot_records, snapshots, web_page
+from openssi_build.repository import pool, snapshot_records, snapshots
 from openssi_build.repository.formats.release import FUTURE_S, ReleaseSigner
 from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
@@ -41,6 +41,8 @@ class RepositoryWriter:
     see retired.refuse_info_changes(). ``own_names`` are names of packages (``lib*``: a beginning) that are allowed beside those of
     ``settings``, but not for packages that were built elsewhere: clients would upgrade to these. With ``dry_run`` the changes are printed instead of made, and the result is the public snapshot.
     With ``pages`` the web page and the other files beside the indexes follow each snapshot, under the same lock.
+    With ``checks_pool`` a publish looks at every file of the pool, and fails if one is missing or has changed; without, only at those of
+    the packages with the names that it adds.
     """
 
     repo: Path
@@ -53,6 +55,7 @@ class RepositoryWriter:
     dry_run: bool = False
     own_names: Sequence[str] = ()
     pages: bool = False
+    checks_pool: bool = True
 
     def publish(
         self,
@@ -120,10 +123,14 @@ class RepositoryWriter:
         return self.cache / "web-page" / sha256(os.fsencode(self.repo.absolute())).hexdigest()[:16]
 
     def _hash_pages(self) -> bytes:
+        from openssi_build.repository import web_page  # a writer without pages starts a tenth sooner
+
         return web_page.hash_page_state(self.repo, self.settings, self.signer.public_keys()).encode()
 
     def _follow_with_pages(self, snapshot: Snapshot, published: Mapping[str, IndexTable] | None) -> None:
         """Write the web page; with the tables ``published`` only what ``snapshot`` changes of it."""
+        from openssi_build.repository import web_page
+
         try:
             if published:
                 try:
@@ -160,6 +167,7 @@ class RepositoryWriter:
                     info_change=self.info_change,
                     dry_run=self.dry_run,
                     own_names=self.own_names,
+                    checks_pool=self.checks_pool,
                 )
         except OSError as problem:
             place = problem.filename2 or problem.filename or self.repo

@@ -62,7 +62,7 @@ _SPELLED = {name.lower(): name for name in (
 )}  # fmt: skip
 _LARGEST = (1 << 20) - 4096  # bytes of an entry: apt reads stanzas of at most 1 MiB, and ours adds paths and hashes
 _NEWLINE, END_OF_FILE = b"\n\x1a"  # `in` finds a number faster than bytes
-_LONGEST = 250  # bytes of a name or a version
+LONGEST_NAME = 250  # bytes of a name or a version
 LONGEST_WORD = (
     60_000  # apt aborts, for all packages, at a name or version that takes more than 65,535 bytes of its cache
 )
@@ -171,7 +171,7 @@ def require_field(fields: dict[bytes, bytes], name: bytes, form: re.Pattern[byte
             if value
             else Error(f"{where}: control data: {name.decode()}: missing (mandatory by Debian Policy)")
         )
-    if len(value) > _LONGEST:  # comparing two versions takes quadratic time
+    if len(value) > LONGEST_NAME:  # comparing two versions takes quadratic time
         raise Error(f"{where}: control data: {name.decode()}: {len(value)} bytes: too many for a file name")
     return value
 

@@ -44,7 +44,7 @@ def write_indexes(
             for suffix in forms:
                 os.link(f"{source}.{suffix}", f"{target}.{suffix}")
         else:
-            plain = store.joined.get(names) or _hash_plain(names, store)
+            plain = store.hash_joined(names, store.text)
             effort = tables.table_form(parts[0]).effort
             compressed = shared if tables.has_stanzas(parts[0]) else store.compressed
             # Only where the cache fits: a publish without it makes all files again.
@@ -69,15 +69,6 @@ def _link_if_intact(
         return None
     os.link(f"{before}/{path}", staging / path)
     return listed[path]
-
-
-def _hash_plain(names: tuple[str, ...], store: ChunkStore) -> ListedFile:
-    digest, size = sha256(), 0
-    for name in names:
-        text = store.text(name)
-        digest.update(text)
-        size += len(text)
-    return ListedFile(size, digest.hexdigest())
 
 
 def _write_form(target: Path, suffix: str, chunks: Iterable[bytes]) -> ListedFile:

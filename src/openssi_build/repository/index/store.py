@@ -11,12 +11,15 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from hashlib import sha256
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from openssi.core.errors import Error
 from openssi_build.cache import read_private_file
 from openssi_build.repository.formats import xz
 from openssi_build.repository.formats.release import ListedFile
+
+if TYPE_CHECKING:
+    from _hashlib import HASH
 
 _CHECK = 4  # bytes before a compressed chunk
 
@@ -62,13 +65,22 @@ COMPRESSIONS = {
 }
 
 
+class _Beginning(NamedTuple):
+    """The hash and the size of the first chunks of an index, and the longer beginnings by the name of their next chunk."""
+
+    digest: HASH
+    size: int
+    longer: dict[str, _Beginning]
+
+
 class ChunkStore:
     """Chunks by content in ``directory``: ``<name>`` is a text, ``<name>.xz`` its compressed form."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._checked: set[str] = set()  # names whose text was hashed by this process
-        self.joined: dict[tuple[str, ...], ListedFile] = {}  # size and hash of the texts of several chunks, where known
+        self.joined: set[tuple[str, ...]] = set()  # the chunks of each index that is as its Release lists it
+        self._beginning = _Beginning(sha256(), 0, {})
         try:
             directory.mkdir(parents=True, exist_ok=True)
         except FileExistsError:
@@ -88,6 +100,22 @@ class ChunkStore:
         if text is None:
             raise StaleCache(f"{self.directory / name}: no such chunk, or that of another user")
         return text
+
+    def hash_joined(self, names: Iterable[str], read: Callable[[str], bytes]) -> ListedFile:
+        """Return size and hash of the chunks ``names`` together; a beginning that was hashed before is not ``read`` again."""
+        part = self._beginning
+        for name in names:
+            if name not in part.longer:
+                text, digest = read(name), part.digest.copy()
+                digest.update(text)
+                part.longer[name] = _Beginning(digest, part.size + len(text), {})
+            part = part.longer[name]
+        return ListedFile(part.size, part.digest.hexdigest())
+
+    def distrust(self) -> None:
+        """Forget all hashes of joined chunks: one of them was not that of its Release."""
+        self.joined.clear()
+        self._beginning.longer.clear()
 
     def trust(self, names: Iterable[str]) -> None:
         """Let text() not hash the chunks ``names`` again: the caller has compared their texts with a Release."""

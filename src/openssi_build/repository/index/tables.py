@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
@@ -159,30 +160,23 @@ def load_tables(
             if loaded.keys() >= set(parts):
                 continue
             form, joined = table_form(parts[0]), tuple(name for part in parts for name in names[part])
-            if joined not in store.joined:  # else another suite or architecture has the same
-                store.joined[joined] = _load_chunks(joined, form, store, chunks)
-            if store.joined[joined] != listed[index]:
+            if store.hash_joined(joined, partial(_load_chunk, form, store, chunks)) != listed[index]:
                 raise StaleCache(f"{path}: not of {index}")
+            store.joined.add(joined)
             loaded |= {part: IndexTable(form, tuple(chunks[name] for name in names[part]), store) for part in parts}
     except (OSError, ValueError, KeyError, TypeError, IndexError, RecursionError, StaleCache):
-        store.joined.clear()
+        store.distrust()
         return None
     store.trust(chunks)
     return loaded
 
 
-def _load_chunks(
-    names: Iterable[str], form: TableForm, store: ChunkStore, chunks: dict[str, Chunk]
-) -> release.ListedFile:
-    """Put the chunks that are stored as ``names`` into ``chunks``, and return size and hash of their texts together."""
-    digest, size = sha256(), 0
-    for name in names:
-        text = store.read_unchecked(name)
-        digest.update(text)
-        size += len(text)
-        first_line = text[: text.index(b"\n") + 1]  # it has the key of its item
-        chunks[name] = Chunk(name, len(text), form.key(first_line))
-    return release.ListedFile(size, digest.hexdigest())
+def _load_chunk(form: TableForm, store: ChunkStore, chunks: dict[str, Chunk], name: str) -> bytes:
+    """Put the chunk that is stored as ``name`` into ``chunks``, and return its text."""
+    text = store.read_unchecked(name)
+    first_line = text[: text.index(b"\n") + 1]  # it has the key of its item
+    chunks[name] = Chunk(name, len(text), form.key(first_line))
+    return text
 
 
 def read_listed_files(directory: Path, settings: RepositorySettings) -> dict[str, release.ListedFile]:
