@@ -514,6 +514,7 @@ def test_a_dry_run_prints_each_change_that_the_publish_makes_now_or_later(
     project = Project(tmp_path, tmp_path / "cache", settings.Settings(signing=OTHER_KEY))
     (tmp_path / "out").mkdir()
     site, www = SignedRepository(tmp_path / "out", signer), tmp_path / "www"
+    site.settings = replace(site.settings, keep=1)
     for version in ("1.0", "2.0"):
         site.add("probe", version)
         (site.repo / f"packages-{version[0] * 12}.html").write_text("a page")
