@@ -299,5 +299,7 @@ def _unpublished(repo: Path) -> Error:
 
 def _make_writer(project: Project, signer: signers.GpgSigner, *, dry_run: bool) -> RepositoryWriter:
     """Return the writer of the project's repository and its web page; the whole pool is left to builds, verify-repo and publish."""
-    writer = RepositoryWriter(project.repo, project.settings.repository, project.cache, signer, say=project.say)
-    return replace(writer, dry_run=dry_run, pages=True, checks_pool=False)
+    return RepositoryWriter(
+        project.repo, project.settings.repository, project.cache, signer,
+        say=project.say, dry_run=dry_run, pages=True, checks_pool=False,
+    )  # fmt: skip

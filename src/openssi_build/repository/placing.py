@@ -88,9 +88,7 @@ def _check_file(path: str, digest: str) -> FileNote:
     """Hash a published file and return its note; raises Error if it is missing, or its SHA256 is not ``digest``."""
     if not os.path.lexists(path):
         raise Error(f"{path}: published, but missing", hint="put the file back")
-    archive, status = pool.load_file(path)
-    if sha256(archive).hexdigest() != digest:
-        raise Error(f"{path}: not the file that was published: SHA256 differs", hint="put the file back")
+    _, status = pool.load_published_file(path, digest)
     return note_file(status, digest)
 
 

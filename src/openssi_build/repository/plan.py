@@ -7,7 +7,6 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cmp_to_key
-from hashlib import sha256
 from itertools import pairwise
 from pathlib import Path
 
@@ -354,11 +353,7 @@ def _read_contents(repository: Path, stanza: bytes, current: Mapping[str, IndexT
     )
     path, _, digest = own_stanzas.stanza_files(stanza)[0]
     if (repository / path).exists():
-        archive, _ = pool.load_file(repository / path)
-        if sha256(archive).hexdigest() != digest:
-            raise Error(
-                f"{repository / path}: not the file that was published: SHA256 differs", hint="put the file back"
-            )
+        archive, _ = pool.load_published_file(repository / path, digest)
         with contextlib.suppress(Error):  # it must be possible to take such a package out
             return deb.read_installed_files(archive, deb.find_members(archive, path)[1], path)[0], place
     contents = current[f"contents-{own_stanzas.stanza_identity(stanza)[2].decode()}"]

@@ -153,6 +153,14 @@ def find_pool_file(repository: Path, path: str) -> Path:
     return files.path_below(repository, path)
 
 
+def load_published_file(path: str | Path, digest: str) -> tuple[bytes | mmap.mmap, os.stat_result]:
+    """Return content and stat() of a file of the pool, like load_file(); raises Error unless its SHA256 is ``digest``."""
+    content, status = load_file(path)
+    if sha256(content).hexdigest() != digest:
+        raise Error(f"{path}: not the file that was published: SHA256 differs", hint="put the file back")
+    return content, status
+
+
 def read_deb(
     origin: str, repository: str, component: str, *, contents: bool = True, accepted: Collection[str] = ()
 ) -> IncomingPackage:

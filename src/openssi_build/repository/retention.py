@@ -67,7 +67,9 @@ def _remove_expired(
     candidates = {path for snapshot in (*expired[1:], kept[0]) for path in _dropped_paths(repository, snapshot)}
     needed = {path for snapshot in kept[1:] for path in _dropped_paths(repository, snapshot)}
     unneeded = candidates - needed
-    doomed = [pool.find_pool_file(repository, path) for path in sorted(unneeded and unneeded - set(list_named()))]
+    if unneeded:  # list_named() parses every stanza
+        unneeded -= set(list_named())
+    doomed = [pool.find_pool_file(repository, path) for path in sorted(unneeded)]
     for target in doomed:
         target.unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # not empty
