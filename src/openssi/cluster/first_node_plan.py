@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 from ipaddress import IPv4Address
@@ -76,7 +77,7 @@ def plan_first_node(root: Path, answers: CheckedAnswers, journal: Journal) -> li
         *_unit_links(root),
         # Last: the table makes the tree a cluster's.
         FileChange(configuration.TABLE, table),
-        *_commands(),
+        *_commands(root),
     ]
 
 
@@ -197,8 +198,11 @@ def _node_files(root: Path, journal: Journal, cluster: Cluster, number: int, nam
 
 def _own_directories(root: Path) -> list[str]:
     """Return the directories, without the leading slash, of which each node is given its own, unless the list says otherwise."""
-    listed = configuration.list_node_directories(root) if (root / configuration.PERNODE).exists() else _INSTALLED
-    return [*configuration.OWN_DIRECTORIES, *(path for path in _INSTALLED if path in listed and (root / path).is_dir())]
+    directories = configuration.list_node_directories(root) if (root / configuration.PERNODE).exists() else _INSTALLED
+    return [
+        *configuration.OWN_DIRECTORIES,
+        *(path for path in _INSTALLED if path in directories and (root / path).is_dir()),
+    ]
 
 
 def _own_content(root: Path, journal: Journal, number: int, path: str) -> bytes:
@@ -317,8 +321,8 @@ def _may_use_nfs3(root: Path, text: bytes) -> bool:
     """Return True unless every NFS mount, of the fstab ``text`` or present, is by version 4, which needs no rpcbind or statd."""
     entries = fstab.parse_fstab(text.decode(errors="replace"))
     # Without a version, mount(8) takes what the server has.
-    listed = any(entry.kind == "nfs" and not re.search("vers=4", ",".join(entry.options)) for entry in entries)
-    return listed or " - nfs " in derived_files.read_text_or_empty(root / "proc/self/mountinfo")
+    has_mount = any(entry.kind == "nfs" and not re.search("vers=4", ",".join(entry.options)) for entry in entries)
+    return has_mount or " - nfs " in derived_files.read_text_or_empty(root / "proc/self/mountinfo")
 
 
 def _cdsl_links(root: Path, number: int) -> list[Change]:
@@ -348,9 +352,16 @@ def _fstab_change(root: Path, number: int) -> list[Change]:
     return [FileChange("etc/fstab", fstab.mark_fstab(text, number), kind="fstab", node=number)]
 
 
-def _commands() -> list[Change]:
+def _commands(root: Path) -> list[Change]:
     return [
         CommandChange(("systemctl", "daemon-reload"), "new units and masks"),
-        CommandChange(("update-initramfs", "-u", "-k", "all"), "this node mounts its own directories when it boots"),
+        CommandChange(_initramfs_command(root), "this node mounts its own directories when it boots"),
         CommandChange(("ssi-ksync", "--build"), "the nodes' boot images and the tftp tree"),
     ]
+
+
+def _initramfs_command(root: Path) -> tuple[str, ...]:
+    # When a package's script calls, dpkg's trigger makes the image once for all packages; but only that of the newest kernel.
+    if "DPKG_MAINTSCRIPT_PACKAGE" in os.environ and len(list((root / "boot").glob("vmlinuz-*"))) == 1:
+        return ("dpkg-trigger", "--no-await", "update-initramfs")
+    return ("update-initramfs", "-u", "-k", "all")

@@ -15,12 +15,6 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.journal import Journal
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
-
-
 @pytest.fixture
 def machine(tmp_path: Path) -> Path:
     return machine_tree.bootable(machine_tree.make(tmp_path))
@@ -56,6 +50,25 @@ def test_the_difference_names_every_file_that_creating_a_cluster_changes(machine
     assert {path for path in paths if not path.startswith(own)} <= named
     assert not [line for line in lines if line.startswith("+AAAA")]
     assert "! systemctl daemon-reload (new units and masks)" in lines
+
+
+@pytest.mark.parametrize(
+    ("package", "kernels", "command"),
+    [
+        ("openssi", 1, "dpkg-trigger --no-await update-initramfs"),
+        ("openssi", 2, "update-initramfs -u -k all"),
+        ("", 1, "update-initramfs -u -k all"),
+    ],
+)
+def test_the_initramfs_is_left_to_dpkg_where_its_trigger_makes_all(
+    package: str, kernels: int, command: str, machine: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("os.environ", {"DPKG_MAINTSCRIPT_PACKAGE": package} if package else {})
+    if kernels == 2:
+        (machine / "boot/vmlinuz-6.1.0-older").touch()
+    complete = answers.check_answers(GIVEN, [machine_tree.NIC], {})
+    titles = [change.title for change in first_node_plan.plan_first_node(machine, complete, Journal(machine))]
+    assert [title.partition(" (")[0] for title in titles if "initramfs" in title] == [f"run {command}"]
 
 
 def test_a_second_creation_changes_nothing(cluster_root: Path) -> None:
