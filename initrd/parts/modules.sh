@@ -15,6 +15,10 @@ load() {
 
 # Load the drivers of this image for all present devices, and for those that a driver makes; called again while devices appear.
 load_for_devices() {
+    # The kernel counts its events: without a new one there is no new device.
+    read -r events </sys/kernel/uevent_seqnum
+    [ "$events" != "$known_events" ] || return 0
+    known_events=$events
     # Not the files named modalias: devices of the auxiliary bus have none.
     set +f
     # sort: each processor has the same long alias, and the known ones must fit into one argument.

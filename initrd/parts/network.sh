@@ -49,8 +49,9 @@ list_interfaces() {
     for path in /sys/class/net/*; do
         # Real devices only; lo and the like have none.
         [ -e "$path/device" ] || continue
-        case ",${bootif:-$(cat "$path/address")}," in
-        *",$(cat "$path/address"),"*) interfaces="$interfaces ${path##*/}" ;;
+        read -r card_address <"$path/address" || continue
+        case ",${bootif:-$card_address}," in
+        *",$card_address,"*) interfaces="$interfaces ${path##*/}" ;;
         esac
     done
     set -f

@@ -10,7 +10,11 @@ from openssi.core import run
 
 # The driver of the first device makes the second, as that of a chipset makes its watchdog.
 _MACHINE = """
-add_device() { mkdir -p "sys/bus/$1/devices/$2"; echo "MODALIAS=$1:$2" >"sys/bus/$1/devices/$2/uevent"; }
+add_device() {
+    mkdir -p "sys/bus/$1/devices/$2" sys/kernel
+    echo "MODALIAS=$1:$2" >"sys/bus/$1/devices/$2/uevent"
+    echo $((count += 1)) >sys/kernel/uevent_seqnum
+}
 load() {
     for alias; do
         echo "${alias%%0*}"
@@ -19,19 +23,23 @@ load() {
 }
 add_device pci chipset
 # Each of many processors has the same long alias.
+mkdir -p $(seq -f sys/bus/cpu/devices/cpu%g 200)
 for number in $(seq 200); do
-    mkdir -p "sys/bus/cpu/devices/cpu$number"
     printf 'MODALIAS=cpu:%01000d\n' 0 >"sys/bus/cpu/devices/cpu$number/uevent"
 done
 load_for_devices
+sed() { echo looked >>looks; command sed "$@"; }
 load_for_devices
+add_device usb keyboard
+load_for_devices
+cat looks
 """
 
 
 def test_a_device_that_a_driver_makes_gets_its_driver_too_and_none_is_loaded_twice(tmp_path: Path) -> None:
     part = (ROOT / "initrd/parts/modules.sh").read_text().replace("/sys/", f"{tmp_path}/sys/")
     output = run.output(["sh", "-c", f'cd "$1"\n{part}\n{_MACHINE}', "sh", tmp_path], timeout=60)
-    assert output == b"cpu:\npci:chipset\nplatform:watchdog\n"
+    assert output == b"cpu:\npci:chipset\nplatform:watchdog\nusb:keyboard\nlooked\n"
 
 
 def test_a_listed_module_can_be_left_for_later(tmp_path: Path) -> None:
