@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import email.utils
 import hashlib
 import json
 import os
@@ -56,11 +57,13 @@ class Surroundings:
 
 
 def read_source_version(root: Path) -> SourceVersion:
-    """Return the version of the newest entry of ``debian/changelog`` below ``root``."""
+    """Return the version of the newest entry of ``debian/changelog`` below ``root``; raises Error if it has no date."""
     with (root / "debian/changelog").open(encoding="utf-8") as stream:
         entry = Changelog(stream, max_blocks=1)
-    argv: list[str | Path] = ["dpkg-parsechangelog", "--file", root / "debian/changelog", "--show-field", "Timestamp"]
-    return SourceVersion(entry.package, str(entry.version), entry.upstream_version, int(output(argv)))
+    date = email.utils.parsedate_tz(entry.date)
+    if date is None:
+        raise Error(f"{root}/debian/changelog: the newest entry has no date", hint="end it as the others; see date -R")
+    return SourceVersion(entry.package, str(entry.version), entry.upstream_version, email.utils.mktime_tz(date))
 
 
 def make_build_chroot(project: Project) -> Path:

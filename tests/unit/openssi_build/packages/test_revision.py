@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from openssi.core.errors import Error
 from openssi_build.packages import revision, source_package
 
 OLD, BOTH, NEW = (
@@ -71,3 +72,15 @@ def test_the_entry_stands_above_the_others_with_a_date_of_its_own(tree: Path) ->
     text = revision.add_revision(tree, tree / "pool", NEW)["debian/changelog"].decode()
     assert text.endswith("\n" + CHANGELOG)
     assert " -- Us <us@example.org>  Mon, 23 Nov 2026 08:00:01 +0000\n" in text
+
+
+@pytest.mark.parametrize(("zone", "epoch"), [("+0000", 1795420800), ("-0000", 1795420800), ("+0130", 1795415400)])
+def test_the_date_of_the_changelog_is_read_as_dpkg_does(tree: Path, zone: str, epoch: int) -> None:
+    (tree / "debian/changelog").write_text(CHANGELOG.replace("+0000", zone))
+    assert source_package.read_source_version(tree).epoch == epoch
+
+
+def test_a_changelog_without_a_date_is_refused(tree: Path) -> None:
+    (tree / "debian/changelog").write_text(CHANGELOG.replace("Nov", "Nox"))
+    with pytest.raises(Error, match="debian/changelog: the newest entry has no date"):
+        source_package.read_source_version(tree)
