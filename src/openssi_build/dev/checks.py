@@ -6,7 +6,8 @@ import os
 import random
 import re
 import shutil
-import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from openssi.core.errors import Error
@@ -42,25 +43,24 @@ def lint_commands(root: Path) -> dict[str, list[str | Path]]:
         "mypy": ["mypy", "--no-error-summary"],
         "shellcheck": ["shellcheck", "--external-sources", "--source-path=SCRIPTDIR", *filter(_is_shell, paths)],
         "codespell": ["codespell", *paths],
+        "lint-imports": ["lint-imports", "--no-cache"],
     }
 
 
 def run_linters(project: Project) -> None:
     """Run every linter over the checkout; raises Error naming those that failed."""
-    root = project.root
-    failed = [name for name, argv in lint_commands(root).items() if run_interactive(argv, cwd=root) != 0]
-    # Its report is printed only if it fails: it is a page long even without a fault.
-    code, report, _ = run_status(
-        [Path(sys.executable).with_name("lint-imports"), "--no-cache"], cwd=root, env={"PYTHONPATH": "src"}
-    )
-    if code != 0:
-        project.say(report.decode())
-        failed.append("lint-imports")
-    actionlint = find_actionlint(project)
-    if actionlint and run_interactive([actionlint, _WORKFLOW], cwd=root) != 0:
-        failed.append("actionlint")
-    if failed:
-        raise Error(f"lint: {', '.join(failed)}")
+    commands = lint_commands(project.root)
+    if actionlint := find_actionlint(project):
+        commands["actionlint"] = [actionlint, _WORKFLOW]
+    # Side by side: mypy takes as long as all others together.
+    environment = {**os.environ, "PYTHONPATH": "src"}
+    with ThreadPoolExecutor() as pool:
+        results = pool.map(partial(run_status, cwd=project.root, env=environment), commands.values())
+        reports = {name: out + err for name, (code, out, err) in zip(commands, results, strict=True) if code != 0}
+    for report in reports.values():
+        project.say(report.decode(errors="replace").rstrip())
+    if reports:
+        raise Error(f"lint: {', '.join(reports)}")
 
 
 def find_actionlint(project: Project) -> Path | None:
@@ -133,8 +133,9 @@ def run_random_tests(project: Project, part: str, times: int, seed: int) -> None
 
 def pytest_command(only: str, match: str, *, exhaustive: bool) -> list[str]:
     """Return the command that runs the tests of ``only`` whose names match ``match``, and prints the slowest at the end."""
-    # Whole files in the order of tests/conftest.py, one more at a time than there are processors: many tests wait for a guest.
-    parallel = ["-n", str((os.cpu_count() or 1) + 1), "--dist", "loadfile", "--no-loadscope-reorder"]
-    chosen = [f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}", *(["-k", match] if match else [])]
-    chosen += [] if exhaustive else ["-m", "not exhaustive"]
-    return ["python", "-m", "pytest", *parallel, "--durations=25", "--durations-min=0.5", *chosen]
+    # Whole files in the order of tests/conftest.py, two more at a time than there are processors: many tests wait for a guest.
+    workers = (os.cpu_count() or 1) + (0 if only == "unit" else 2)
+    parallel = ["-n", str(workers), "--dist", "loadfile", "--no-loadscope-reorder"]
+    selection = [f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}", *(["-k", match] if match else [])]
+    selection += [] if exhaustive else ["-m", "not exhaustive"]
+    return ["python", "-m", "pytest", *parallel, "--durations=25", "--durations-min=0.5", *selection]
