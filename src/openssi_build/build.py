@@ -129,11 +129,11 @@ def _included(build: Build) -> str:
 def _kernel(build: Build) -> str:
     """Fetch from Debian the kernels that the boot images are made for."""
     names = initrd_images.list_kernel_names(build.project)
-    held = [qualified_kernels.fetch_kernel(build.project, name) for name in names]
+    held_kernels = [qualified_kernels.fetch_kernel(build.project, name) for name in names]
     if not build.fresh:
         qualified_kernels.check_published_kernels(build.project, build.repo, names)
-    _take(build, list(dict.fromkeys(deb for kernel in held for deb in kernel.debs)))
-    return ", ".join(dict.fromkeys(kernel.abi for kernel in held))
+    _take(build, list(dict.fromkeys(deb for kernel in held_kernels for deb in kernel.debs)))
+    return ", ".join(dict.fromkeys(kernel.abi for kernel in held_kernels))
 
 
 def _netboot(build: Build) -> str:
@@ -263,13 +263,13 @@ def _check_without_clients(repo: Path, settings: SigningSettings, signer: signer
     hint = "clients may know its versions; raise them instead"
     if not signers.signs_with_development_key(settings):
         raise Error(f"--fresh: the keys of [signing] sign {repo}", hint=hint)
-    for signed in (repo / "InRelease", *repo.glob("dists/*/InRelease")):
-        if not signed.exists():
+    for inrelease in (repo / "InRelease", *repo.glob("dists/*/InRelease")):
+        if not inrelease.exists():
             continue
         try:
-            open_signed_text(signed.read_bytes(), signer.public_keys(), str(signed))
+            open_signed_text(inrelease.read_bytes(), signer.public_keys(), str(inrelease))
         except Error:
-            raise Error(f"--fresh: {signed}: not signed by the development key", hint=hint) from None
+            raise Error(f"--fresh: {inrelease}: not signed by the development key", hint=hint) from None
 
 
 def make_repository_by_content(project: Project, console: Console | None = None) -> Path:

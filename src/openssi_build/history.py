@@ -168,10 +168,10 @@ def add_packages(
             architectures = settings.repository.places[place].architectures
             for theirs, files in download_repository(Path(sources), architectures, Path(name), project.say).items():
                 same = f"{place.partition('/')[0]}/{theirs}"
-                chosen = same if same in settings.repository.places and not component else place
-                if chosen != same and not theirs.startswith("$"):  # apt's word for a tree without components
-                    project.say(f"{len(files)} packages of their component {theirs} go to {chosen}")
-                packages[chosen] = packages.get(chosen, []) + files
+                own_place = same if same in settings.repository.places and not component else place
+                if own_place != same and not theirs.startswith("$"):  # apt's word for a tree without components
+                    project.say(f"{len(files)} packages of their component {theirs} go to {own_place}")
+                packages[own_place] = packages.get(own_place, []) + files
         snapshot = _make_writer(project, signer, dry_run=dry_run).publish((), others=packages)
     if snapshot.new:
         project.say(
@@ -289,8 +289,8 @@ def _check_client_keys(repo: Path, target: Snapshot, signing: Sequence[str], rev
 
 def _read_client_keys(repo: Path, snapshot: Snapshot, prefix: str) -> set[str]:
     """Return the keys that the Release of ``snapshot`` below ``prefix`` names for its clients."""
-    signed = read_own_release(repo / snapshot.directory, prefix)
-    return set(release.parse_release_fields(signed).get("Signed-By", "").split(",")) if signed else set()
+    release_text = read_own_release(repo / snapshot.directory, prefix)
+    return set(release.parse_release_fields(release_text).get("Signed-By", "").split(",")) if release_text else set()
 
 
 def _unpublished(repo: Path) -> Error:

@@ -94,13 +94,13 @@ def sign_repository(
             former = keyrings.read_former_keys(settings.signing, root)
             names = (*list_own_names(root), *settings.repository.packages, *settings.repository.accepted)
             signatures = _Signing(tree, settings, signer, former, names).sign(newest)
-        signed = root / _SIGNED
-        _link_files(tree, signed)
+        signed_directory = root / _SIGNED
+        _link_files(tree, signed_directory)
         for path, signature in signatures.items():
-            files.write_file(signed / path, signature)
-        snapshots.install_snapshot(signed, newest)
-        files.exchange_names(signed, repo)
-    shutil.rmtree(signed)
+            files.write_file(signed_directory / path, signature)
+        snapshots.install_snapshot(signed_directory, newest)
+        files.exchange_names(signed_directory, repo)
+    shutil.rmtree(signed_directory)
     shutil.rmtree(tree)
     say(f"{repo}: snapshot {newest.number}, signed")
 
@@ -157,13 +157,13 @@ class _Signing:
         self._check_history(newest)
         signatures = self._make_signatures(newest)
         releases = {}
-        listed: dict[str, str] = {}
+        listed_digests: dict[str, str] = {}
         for prefix in newest.releases:
             path = f"{newest.directory}/{prefix}InRelease"
             text = open_signed_text(signatures.get(path) or self._read(path), self.keyring, f"{self.tree / path}")
             releases[prefix] = text
-            listed |= self._check_text(text, prefix, newest)
-        if listed != newest.indexes:
+            listed_digests |= self._check_text(text, prefix, newest)
+        if listed_digests != newest.indexes:
             raise Error(
                 f"{self.tree / newest.directory}: the indexes of its Release and of its record differ", hint=_AGAIN
             )
@@ -174,20 +174,20 @@ class _Signing:
             raise Error(f"{self.tree}: {fault}", hint=_AGAIN)
         for prefix, text in releases.items():
             self._check_plain_indexes(text, newest.directory, prefix)
-        signed = open_snapshot(self.tree, newest.number, releases, str(self.tree))
+        signed_snapshot = open_snapshot(self.tree, newest.number, releases, str(self.tree))
         # Beside a snapshot of a revoked key there may be others, whose text has not been checked.
         sum_signatures = {
-            f"{place}/{version}/images/{SUMS}.gpg" for place, of in signed.images.items() for version in of
+            f"{place}/{version}/images/{SUMS}.gpg" for place, of in signed_snapshot.images.items() for version in of
         }
         for path in signatures:
             if path.endswith(f"/{SUMS}.gpg") and path not in sum_signatures:
                 raise Error(f"{self.tree}: {path.removesuffix('.gpg')}: no signed Release names it", hint=_AGAIN)
-        for stanza in signed.stanzas:
+        for stanza in signed_snapshot.stanzas:
             deb822.parse_stanza(stanza, str(self.tree))  # apt reads another name where a field is repeated
-        new = signed.stanzas - self._read_signed_stanzas()  # the others were allowed when they were new
+        new = signed_snapshot.stanzas - self._read_signed_stanzas()  # the others were allowed when they were new
         plan.check_names(((own_stanzas.stanza_identity(stanza)[0], str(self.tree)) for stanza in new), self.names)
         withdrawn = {tuple(part.encode() for part in entry[:3]): entry for entry in newest.withdrawn}
-        for entry in filter(None, map(withdrawn.get, map(own_stanzas.stanza_identity, signed.stanzas))):
+        for entry in filter(None, map(withdrawn.get, map(own_stanzas.stanza_identity, signed_snapshot.stanzas))):
             raise Error(f"{self.tree}: {entry.package} {entry.version} was withdrawn: {entry.why}", hint=_AGAIN)
         return signatures
 
@@ -208,8 +208,8 @@ class _Signing:
         others = (prefix for record in earlier[-1:] for prefix in record.releases if prefix not in own)
         if newest.releases != (*own, *others):
             raise Error(f"{where}: not the suites of this repository", hint=_AGAIN)
-        gone = {entry[:3] for entry in newest.withdrawn}  # its files may be public again, with another revision
-        if not {entry[:3] for record in earlier for entry in record.withdrawn} <= gone:
+        withdrawals = {entry[:3] for entry in newest.withdrawn}  # its files may be public again, with another revision
+        if not {entry[:3] for record in earlier for entry in record.withdrawn} <= withdrawals:
             raise Error(f"{where}: a package that was withdrawn could come back", hint=_AGAIN)
         # A date of the future is one that clients have refused.
         latest = time.time() + FUTURE_S
@@ -253,20 +253,20 @@ class _Signing:
                 f"{where}: made for the keys {fields.get('Signed-By')}, and the signer has {keys}",
                 hint="write [signing] keyring again by inv keys export --output, then build again",
             )
-        listed = release.parse_listed_files(text)
+        listed_files = release.parse_listed_files(text)
         suite = tables.release_trees(self.settings).get(prefix)
         if suite is None:
             suite = retired.read_suite(text)
             empty = retired.list_empty_indexes(suite)
-            listed = {path.removeprefix(prefix): index for path, index in empty.items()}
+            listed_files = {path.removeprefix(prefix): index for path, index in empty.items()}
         expected = indexes.format_tree_release(
-            prefix, listed, suite, self.settings, self.signer, date=newest.date, valid_until=newest.valid_until,
+            prefix, listed_files, suite, self.settings, self.signer, date=newest.date, valid_until=newest.valid_until,
             record=fields.get(release.RECORD_FIELD, ""),
         )  # fmt: skip
         index_paths = {*tables.index_layout(self.settings), *tables.suite_layout(suite)}
         others = [
             path
-            for path in (f"{prefix}{name}" for name in listed)
+            for path in (f"{prefix}{name}" for name in listed_files)
             if path not in index_paths
             and not (path.rpartition(".")[0] in index_paths and path.rpartition(".")[2] in self.settings.compress)
             and not path.endswith(f"/images/{SUMS}")
@@ -274,7 +274,9 @@ class _Signing:
         if text.text + b"\n" != expected or others:
             raise Error(f"{where}: not as it is written here", hint=_AGAIN)
         return {
-            f"{prefix}{name}": index.sha256 for name, index in listed.items() if name.rpartition(".")[2] in COMPRESSIONS
+            f"{prefix}{name}": index.sha256
+            for name, index in listed_files.items()
+            if name.rpartition(".")[2] in COMPRESSIONS
         }
 
     def _check_plain_indexes(self, text: SignedText, directory: str, prefix: str) -> None:
@@ -282,11 +284,11 @@ class _Signing:
 
         No such file exists, but apt asks for it when a web server lacks the others.
         """
-        listed = release.parse_listed_files(text)
-        for name, index in listed.items():
+        listed_files = release.parse_listed_files(text)
+        for name, index in listed_files.items():
             if name.rpartition(".")[2] in COMPRESSIONS or name.endswith(f"/{SUMS}"):
                 continue
-            forms = [f"{name}.{form}" for form in COMPRESSIONS if f"{name}.{form}" in listed]
+            forms = [f"{name}.{form}" for form in COMPRESSIONS if f"{name}.{form}" in listed_files]
             contents = [decompress_file(self.tree / directory / f"{prefix}{form}") for form in forms] or [b""]
             if any(index != ListedFile(len(content), sha256(content).hexdigest()) for content in contents):
                 raise Error(f"{self.tree / directory}: {prefix}{name}: not what its Release lists", hint=_AGAIN)

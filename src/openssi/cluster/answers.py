@@ -149,12 +149,12 @@ def default_pool(nic: Interface, service_address: str) -> str:
     network = nic.network
     low, high = int(network.network_address) + network.num_addresses // 2, int(network.broadcast_address) - 1
     low = max(low, high - 160)
-    taken = sorted({int(nic.address.ip), int(IPv4Address(service_address))})
-    edges = [low - 1, *(value for value in taken if low <= value <= high), high + 1]
+    used_addresses = sorted({int(nic.address.ip), int(IPv4Address(service_address))})
+    edges = [low - 1, *(value for value in used_addresses if low <= value <= high), high + 1]
     gap = max(itertools.pairwise(edges), key=lambda pair: (pair[1] - pair[0], pair))
     first, last = gap[0] + 1, min(gap[1] - 1, gap[0] + 128)
     if last < first:
-        return _pool_of_one(network, taken)
+        return _pool_of_one(network, used_addresses)
     return f"{IPv4Address(first)}-{IPv4Address(last)}"
 
 

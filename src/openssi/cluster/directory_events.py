@@ -83,8 +83,8 @@ class DirectoryWatch:
             name = os.fsdecode(data[at + 16 : at + 16 + length].rstrip(b"\0"))
             at += 16 + length
             old = self._moved.pop(cookie, None)
-            for gone in self._moved.values():  # the new name comes right after the old one, or not at all
-                yield DirectoryEvent(gone, deleted=True)
+            for old_path in self._moved.values():  # the new name comes right after the old one, or not at all
+                yield DirectoryEvent(old_path, deleted=True)
             self._moved = {cookie: name} if mask & _MOVED_FROM else {}
             if name and not mask & _MOVED_FROM:
                 yield _event(name, mask, old)

@@ -174,10 +174,10 @@ def list_programs(root: Path, settings: FailoverSettings) -> list[str]:
 def _image_changes(root: Path, drivers: Sequence[str]) -> Iterator[Change]:
     """Yield the changes that make /etc/mkinitrd/failover: the lists, hooks and settings of all images, and what the layer needs."""
     own = str(CONFIGURATION)
-    listed = (root / failover_layer.DATA / "modules").read_text()
+    module_list = (root / failover_layer.DATA / "modules").read_text()
     for name in ("modules", "hooks", "mkinitrd.conf"):
         yield LinkChange(f"{own}/{name}", f"../{name}")
-    yield FileChange(f"{own}/modules.d/failover", listed + "".join(f"{name}\n" for name in drivers))
+    yield FileChange(f"{own}/modules.d/failover", module_list + "".join(f"{name}\n" for name in drivers))
     yield LinkChange(f"{own}/overlays.d/{LAYER.name}", f"../../../../{LAYER}")
 
 

@@ -34,8 +34,8 @@ def replace_host_keys(root: Path, say: Callable[[str], None]) -> bool:
     the next call.
     """
     cluster, present = configuration.load_cluster(root), list_host_keys(root)
-    for left in (root / _DIRECTORY).glob(f"{_NEW}*"):  # by a call that was killed
-        shutil.rmtree(left)
+    for leftover in (root / _DIRECTORY).glob(f"{_NEW}*"):  # by a call that was killed
+        shutil.rmtree(leftover)
     with tempfile.TemporaryDirectory(prefix=_NEW, dir=root / _DIRECTORY) as directory:
         for path in present:
             new_key, kind = Path(directory) / path.name, path.name.split("_")[2]

@@ -125,13 +125,13 @@ class Journal:
         for entry in reversed(self.entries):
             if self._restore(entry):
                 say(f"restored /{entry.path}")
-        done = self.directory.with_name("undone")
+        old_directory = self.directory.with_name("undone")
         if self.directory.exists():
-            if done.exists():
-                shutil.rmtree(done)
-            self.directory.rename(done)
-        if done.exists():
-            shutil.rmtree(done)
+            if old_directory.exists():
+                shutil.rmtree(old_directory)
+            self.directory.rename(old_directory)
+        if old_directory.exists():
+            shutil.rmtree(old_directory)
         self.entries = []
 
     def _restore(self, entry: JournalEntry) -> bool:

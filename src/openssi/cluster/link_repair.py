@@ -66,15 +66,15 @@ class LinkRepair:
         for descriptor in watches:
             poll.register(descriptor, select.POLLIN)
         end = time.monotonic() + seconds
-        left = seconds
-        while left >= 0:
-            for descriptor, _ in poll.poll(left * 1000):
+        seconds_left = seconds
+        while seconds_left >= 0:
+            for descriptor, _ in poll.poll(seconds_left * 1000):
                 directory = watches[descriptor].directory
                 for event in watches[descriptor].read_events():
                     self._handle(directory, event)
                 if any(link.parent == directory and not os.path.lexists(link) for link in self._links):
                     end = min(end, time.monotonic() + _PAUSE_S)
-            left = end - time.monotonic()
+            seconds_left = end - time.monotonic()
 
     def _handle(self, directory: Path, event: DirectoryEvent) -> None:
         place = directory / event.name
@@ -181,8 +181,8 @@ def _has_copy(root: Path, copy: Path) -> bool:
 
     The cache of an NFS client can be a minute old. The note that _is_being_changed() reads is looked up again, too.
     """
-    asked = [(root / cdsl.CHANGE).parent, copy.parent, copy]
-    return os.path.lexists(copy) and run.run_status(["stat", "--cached=never", "--", *asked])[0] == 0
+    paths = [(root / cdsl.CHANGE).parent, copy.parent, copy]
+    return os.path.lexists(copy) and run.run_status(["stat", "--cached=never", "--", *paths])[0] == 0
 
 
 def _copy_file(place: Path, copy: Path, descriptor: int | None) -> bool:

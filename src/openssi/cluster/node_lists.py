@@ -32,7 +32,7 @@ class ListedNode:
 
 def read_node_list(path: Path) -> list[ListedNode]:
     """Return the nodes in the file ``path``; Error names the line that has no MAC or too many columns."""
-    listed = []
+    requests = []
     for line_number, line in enumerate(path.read_text(errors="replace").splitlines(), 1):
         words = ["" if word == "-" else word for word in line.partition("#")[0].split()]
         if not words:
@@ -43,10 +43,10 @@ def read_node_list(path: Path) -> list[ListedNode]:
                 f"{where}: expected number, MAC, address, name", hint="- stands for a default; only the MAC is needed"
             )
         number, mac, ip, name = [*words, "", ""][:_COLUMNS]
-        listed.append(ListedNode(where, mac, number, ip, name))
-    if not listed:
+        requests.append(ListedNode(where, mac, number, ip, name))
+    if not requests:
         raise Error(f"{path}: no node", hint="one a line: number, MAC, address, name")
-    return listed
+    return requests
 
 
 def list_waiting_nodes(cluster: Cluster) -> list[ListedNode]:

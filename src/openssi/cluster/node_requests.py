@@ -170,9 +170,9 @@ def _parse_hosts(text: str) -> list[tuple[str, set[str]]]:
 
 def default_node_number(cluster: Cluster) -> int:
     """Return the lowest number that no node has; Error when all are taken."""
-    taken = {node.number for node in cluster.nodes}
+    used_numbers = {node.number for node in cluster.nodes}
     for number in range(1, clustertab.HIGHEST + 1):
-        if number not in taken:
+        if number not in used_numbers:
             return number
     raise Error(f"the cluster has all its {clustertab.HIGHEST} nodes")
 

@@ -55,8 +55,8 @@ def choose_nodes(
     cluster: Cluster, included: Sequence[str], excluded: Sequence[str], default: Sequence[int]
 ) -> list[int]:
     """Return the nodes of all sets in ``included``, ``default`` without any, less those of the sets in ``excluded``."""
-    chosen = {number for text in included for number in find_nodes(cluster, text)} if included else set(default)
-    return sorted(chosen - {number for text in excluded for number in find_nodes(cluster, text)})
+    choice = {number for text in included for number in find_nodes(cluster, text)} if included else set(default)
+    return sorted(choice - {number for text in excluded for number in find_nodes(cluster, text)})
 
 
 def _groups(cluster: Cluster) -> Mapping[str, list[int]]:

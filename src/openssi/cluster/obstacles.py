@@ -154,7 +154,7 @@ def export_warnings(root: Path) -> Iterator[Problem]:
 
 def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
     """Yield a problem for each mount in ``mountinfo`` (proc(5)) that must be on the root, or is not in /etc/fstab (``table``)."""
-    named = {entry.point for entry in fstab.parse_fstab(table)}
+    table_points = {entry.point for entry in fstab.parse_fstab(table)}
     for line in mountinfo.splitlines():
         words, _, rest = line.partition(" - ")
         root, point = words.split()[3:5]
@@ -164,7 +164,7 @@ def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
         if any(f"{path}/".startswith(f"{point}/") for path in ON_ROOT):
             text = f"{point} is a separate filesystem ({kind}); every node needs it on the root's"
             yield Problem("mounts", text, "move it there, or install with another layout", critical=True)
-        elif point not in named and not point.startswith(_OWN):
+        elif point not in table_points and not point.startswith(_OWN):
             text = f"{point} ({kind}) is not in /etc/fstab: other nodes do not see it"
             yield Problem("mounts", text, "put it there: ssi-fstab(5)")
 

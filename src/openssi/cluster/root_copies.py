@@ -84,6 +84,6 @@ def parse_other_copy(report: str) -> str:
     connection, _, other = copy.groups()
     if other == "UpToDate":
         return ""
-    if done := re.search(r"sync'ed:\s*([\d.]+)%", report):
-        return f"{done[1]} % are copied"
+    if progress := re.search(r"sync'ed:\s*([\d.]+)%", report):
+        return f"{progress[1]} % are copied"
     return f"old, and not connected ({connection})" if connection != "Connected" else f"incomplete ({other})"

@@ -50,12 +50,12 @@ def hold_service_address(cluster: Cluster, ready: Callable[[], None], say: Calla
 
     It waits for a card that is not there yet. ``ready`` is called when the address is in place for the first time.
     """
-    held = False
+    has_address = False
     with watch_addresses() as changes:
         try:
             while True:
-                if put_service_address(cluster, say) and not held:
-                    held = True
+                if put_service_address(cluster, say) and not has_address:
+                    has_address = True
                     ready()
                     _name_other_owners(cluster, say)  # after it: nodes wait for their root
                 wait_for_change(changes)

@@ -45,13 +45,13 @@ def main(argv: Sequence[str]) -> int:
         return 0
     whole = options.json or options.verbose
     default = [number for number, word in view.states.items() if whole or word == UP]
-    chosen = node_sets.choose_nodes(view.cluster, options.nodes, options.exclude, default)
+    selection = node_sets.choose_nodes(view.cluster, options.nodes, options.exclude, default)
     if options.json:
-        print(json.dumps({"name": view.cluster.name, "nodes": [node_record(view, number) for number in chosen]}))
+        print(json.dumps({"name": view.cluster.name, "nodes": [node_record(view, number) for number in selection]}))
     elif options.verbose:
-        print("\n".join(node_listing(view, chosen)))
+        print("\n".join(node_listing(view, selection)))
     else:
-        print(" ".join(map(str, chosen)))
+        print(" ".join(map(str, selection)))
     return 0
 
 

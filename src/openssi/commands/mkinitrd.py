@@ -171,14 +171,14 @@ def _verify(root: Path, kernel: Modules, image: Path, *, as_json: bool) -> int:
 
     if not image.is_file():
         raise Error(f"{image}: no such image", hint="make it first, without --verify")
-    held = {
+    module_names = {
         Path(entry.name).name.partition(".ko")[0].replace("-", "_")
         for segment in codecs.read_segments(image.read_bytes(), str(image))
         for entry in segment.entries
         if ".ko" in entry.name
     }
     results = []
-    for result in trial_boot.boot_with_each_card(root / f"boot/vmlinuz-{kernel.version}", image, held):
+    for result in trial_boot.boot_with_each_card(root / f"boot/vmlinuz-{kernel.version}", image, module_names):
         results.append(result)
         if not as_json:
             print(f"{result.card:<16} {result.module:<12} {'lease' if result.lease else 'FAILED'} {result.seconds:6.1f} s"

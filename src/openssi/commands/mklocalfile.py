@@ -46,8 +46,8 @@ def _watch_directory(root: Path) -> None:
     from openssi.cluster import node_sets, parallel_commands  # they take longer than all else
 
     with suppress(Error):
-        living = node_sets.living_nodes(configuration.load_cluster(root))
-        parallel_commands.run_on_nodes(living, ["systemctl", "try-restart", "openssi-cdsl"], timeout=_LOOK_S)
+        living_numbers = node_sets.living_nodes(configuration.load_cluster(root))
+        parallel_commands.run_on_nodes(living_numbers, ["systemctl", "try-restart", "openssi-cdsl"], timeout=_LOOK_S)
 
 
 def _difference(root: Path, path: Path) -> list[str]:

@@ -38,10 +38,10 @@ def main(argv: Sequence[str]) -> int:
     options = parser.parse_args(argv)
     words = command_words(parser, options.command)
     cluster = configuration.load_cluster(root_directory())
-    living = node_sets.living_nodes(cluster)
-    chosen = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living)
+    living_numbers = node_sets.living_nodes(cluster)
+    targets = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living_numbers)
     if options.others:
-        chosen = [number for number in chosen if number != configuration.this_node_number(cluster.root)]
+        targets = [number for number in targets if number != configuration.this_node_number(cluster.root)]
     errors: dict[int, list[bytes]] = {}
 
     def hear(number: int, line: bytes, is_error: bool) -> None:
@@ -52,8 +52,10 @@ def main(argv: Sequence[str]) -> int:
             stream.write(b"%d: %s\n" % (number, line))
             stream.flush()
 
-    answers = parallel_commands.run_on_nodes(set(chosen) & set(living), words, timeout=options.timeout, hear=hear)
-    answers += [NodeResult(number, UNREACHED, b"") for number in chosen if number not in living]
+    answers = parallel_commands.run_on_nodes(
+        set(targets) & set(living_numbers), words, timeout=options.timeout, hear=hear
+    )
+    answers += [NodeResult(number, UNREACHED, b"") for number in targets if number not in living_numbers]
     answers.sort(key=lambda answer: answer.number)
     if options.json:
         print(json.dumps([answer_record(answer, b"".join(errors.get(answer.number, []))) for answer in answers]))

@@ -163,8 +163,8 @@ def _ask(root: Path, console: Console, given: Answers, list_cards: Callable[[], 
         failover = console.yes(
             "Root failover (the root is on a disk that other nodes reach too)", default=bool(before.root_failover)
         )
-    asked = Answers(number, nic, protocol, cvip, name, failover)
-    return answers.merge_answers(before, answers.merge_answers(given, asked))
+    new_answers = Answers(number, nic, protocol, cvip, name, failover)
+    return answers.merge_answers(before, answers.merge_answers(given, new_answers))
 
 
 def _inherited_arguments(root: Path) -> str:

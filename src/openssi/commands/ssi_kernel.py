@@ -108,14 +108,14 @@ def _merged(old: KernelChoice, kernel: KernelChoice | None, arguments: str | Non
 
 def _netbooted_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:
     """Return the chosen nodes without the init node; raises Error when none is left."""
-    chosen = node_sets.choose_nodes(cluster, options.nodes, options.exclude, [])
+    selection = node_sets.choose_nodes(cluster, options.nodes, options.exclude, [])
     first = cluster.init_node.number
-    if chosen == [first]:
+    if selection == [first]:
         hint = "GRUB_DEFAULT in /etc/default/grub chooses its kernel"
         raise Error(f"node {first}: the init node; it boots from its own disk, by Debian's GRUB", hint=hint)
-    if options.nodes and not chosen:
+    if options.nodes and not selection:
         raise Error("no node is chosen", hint="ssi-kernel set KERNEL is for all nodes")
-    return [number for number in chosen if number != first]
+    return [number for number in selection if number != first]
 
 
 def _list(cluster: Cluster, *, as_json: bool) -> None:

@@ -27,27 +27,27 @@ def main(argv: Sequence[str]) -> int:
     options = _parser().parse_args(argv)
     root = root_directory()
     cluster = configuration.load_cluster(root)
-    chosen = [cluster.node(number) for number in node_sets.find_nodes(cluster, options.node)]
-    if not chosen:
+    targets = [cluster.node(number) for number in node_sets.find_nodes(cluster, options.node)]
+    if not targets:
         raise Error(f"nodes '{options.node}': no node is in this set", hint="cluster -v")
-    if cluster.init_node in chosen:
+    if cluster.init_node in targets:
         number = cluster.init_node.number
         raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
     if options.dry_run:
-        for node in chosen:
+        for node in targets:
             print("\n".join(differences.remove_difference(cluster, node.number)))
         return 0
-    for node in chosen:
+    for node in targets:
         if not options.force:
             require_down(cluster, node, print)
     if prompt.at_console() and not options.yes:
-        labels = ", ".join(f"node {node.number} ({cluster.name_of(node.number)})" for node in chosen)
+        labels = ", ".join(f"node {node.number} ({cluster.name_of(node.number)})" for node in targets)
         if not Console().yes(f"Remove {labels} with its files in /cluster", default=False):
             return 1
     # A faulty file is named before the first change.
     port_weights.read_cvip_settings(root)
     placement.read_loadlevel_settings(root)
-    for node in chosen:
+    for node in targets:
         name = cluster.name_of(node.number)
         nodes.remove_node(root, node.number, print)
         _forget_settings(root, node.number)

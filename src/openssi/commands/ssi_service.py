@@ -145,12 +145,12 @@ def _list_rules(root: Path, only: str | None, *, as_json: bool) -> int:
 
 def service_actions(root: Path, rule: services.ServiceRule | None) -> list[tuple[int, str]]:
     """Return for each node that is up its number and ``stop`` or ``start``, all stops first; Error when no node is up."""
-    living = node_sets.living_nodes(configuration.load_cluster(root))
+    living_numbers = node_sets.living_nodes(configuration.load_cluster(root))
     members = membership.read_members(root)
-    if not living:
+    if not living_numbers:
         raise Error("no node is up", hint="cluster -v")
     actions = []
-    for number in living:
+    for number in living_numbers:
         init = members[number].role == "init"
         runs = rule.runs_on(number, init=init) if rule else init
         actions.append((number, "start" if runs else "stop"))

@@ -64,31 +64,31 @@ def main(argv: Sequence[str]) -> int:
     root = root_directory()
     cluster = configuration.load_cluster(root)
     try:
-        first, living = acting_init_node(root), node_sets.living_nodes(cluster)
+        first, living_numbers = acting_init_node(root), node_sets.living_nodes(cluster)
     except Error:
         if not options.force:
             raise
         # Without membership it is unknown which nodes are up.
-        first, living = cluster.init_node.number, [node.number for node in cluster.nodes]
-    chosen: list[int] = []
+        first, living_numbers = cluster.init_node.number, [node.number for node in cluster.nodes]
+    targets: list[int] = []
     if options.nodes or options.exclude:
-        chosen = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living)
-        if not chosen:
+        targets = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living_numbers)
+        if not targets:
             raise Error("no node is chosen", hint="cluster -v")
     if configuration.this_node_number(root) != first and not options.dry_run:
         # this node is among those that go
         return run.run_interactive([remote_commands.ONNODE, str(first), "ssi-shutdown", *argv])
-    steps = plan_shutdown(living, first, chosen, rolling=options.rolling)
+    steps = plan_shutdown(living_numbers, first, targets, rolling=options.rolling)
     verb = "poweroff" if options.halt else "reboot"
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
         return 0
     force = options.force
-    if not chosen and not options.rolling and failover_settings.is_member(root):
+    if not targets and not options.rolling and failover_settings.is_member(root):
         off = failover_settings.read_failover_settings(root) is None  # from the next start on
         if off:
             failover.require_own_network(cluster)  # the root may have moved since
-        for line in failover_engine.end_takeovers(living):
+        for line in failover_engine.end_takeovers(living_numbers):
             print(f"warning: {line}", file=sys.stderr)
         force = True
         if off:
@@ -152,13 +152,14 @@ def _wait(
 ) -> None:
     while True:
         members = membership.read_members(root)
-        left = [n for n in numbers if not reached(members[n].state if n in members else DOWN)]
-        if not left:
+        late_numbers = [n for n in numbers if not reached(members[n].state if n in members else DOWN)]
+        if not late_numbers:
             return
-        if time.monotonic() - started >= seconds:
+        rest = seconds - (time.monotonic() - started)
+        if rest <= 0:
             break
-        time.sleep(0.5)
+        time.sleep(min(rest, 0.5))
     raise Error(
-        f"node {remote_commands.format_ranges(left)}: not {word} after {seconds:.0f} s",
+        f"node {remote_commands.format_ranges(late_numbers)}: not {word} after {seconds:.0f} s",
         hint=f"states other than {GOINGDOWN}: cluster -v; the rest of the cluster was left as it is; --force goes on",
     )

@@ -33,9 +33,9 @@ def main(argv: Sequence[str]) -> int:
     options = _parser().parse_args(argv)
     cluster = configuration.load_cluster(root_directory())
     first = cluster.init_node.number
-    chosen = node_sets.choose_nodes(cluster, options.nodes, options.exclude, node_sets.living_nodes(cluster))
+    targets = node_sets.choose_nodes(cluster, options.nodes, options.exclude, node_sets.living_nodes(cluster))
     line = MEASURE if options.dry_run else COMMAND
-    answers = parallel_commands.run_on_nodes(set(chosen) - {first}, ["sh", "-c", line], timeout=options.timeout)
+    answers = parallel_commands.run_on_nodes(set(targets) - {first}, ["sh", "-c", line], timeout=options.timeout)
     if options.json:
         records = [(answer.number, *clock_verdict(answer)) for answer in answers]
         print(json.dumps([{"number": number, "right": right, "message": text} for number, right, text in records]))

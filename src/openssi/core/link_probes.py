@@ -112,8 +112,8 @@ def _answers(interface: str, kind: int, ask: Callable[[socket.socket], None], se
         for _ in range(_REPEATS):
             ask(link)
             end = time.monotonic() + seconds / _REPEATS
-            while (left := end - time.monotonic()) > 0:
-                link.settimeout(left)
+            while (seconds_left := end - time.monotonic()) > 0:
+                link.settimeout(seconds_left)
                 try:
                     yield link.recv(2048)
                 except TimeoutError:

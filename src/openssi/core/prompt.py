@@ -47,12 +47,12 @@ class Console:
         ``none`` is printed instead of an empty list.
         """
         while True:
-            listed = rows()
-            for place, row in enumerate(listed, 1):
+            choices = rows()
+            for place, row in enumerate(choices, 1):
                 self.say(f"  {place}) {row}")
-            if not listed:
+            if not choices:
                 self.say(f"  {none}")
-            answer = self.ask(f"{question}, (R)escan", lambda text: _row(text, listed, take), "1" if listed else "R")  # noqa: B023
+            answer = self.ask(f"{question}, (R)escan", lambda text: _row(text, choices, take), "1" if choices else "R")  # noqa: B023
             if answer is not None:
                 return answer
 

@@ -266,10 +266,10 @@ class Machine:
                 raise Error(
                     f"{self.name}: printed {hit[0].decode('utf-8', 'replace')!r} while waiting for {pattern!r}{self._tail()}"
                 )
-            left = end - time.monotonic()
-            if left <= 0:
+            seconds_left = end - time.monotonic()
+            if seconds_left <= 0:
                 raise Error(f"{self.name}: {pattern!r} not seen in {timeout:g} s{self._tail()}")
-            if not self._listen(min(left, 0.5)) and not self.running:
+            if not self._listen(min(seconds_left, 0.5)) and not self.running:
                 self._listen(0)
                 if expected.search(self._heard, self._seen):
                     continue

@@ -160,8 +160,8 @@ class CvipNode:
         """Follow the reports of other nodes and the changes of cards for ``seconds``."""
         due = time.monotonic() + seconds
         news = [datagrams.fileno(), changes.fileno()]
-        while (left := due - time.monotonic()) > 0:
-            ready = select.select(news, [], [], left)[0]
+        while (seconds_left := due - time.monotonic()) > 0:
+            ready = select.select(news, [], [], seconds_left)[0]
             if changes.fileno() in ready:
                 service_address.wait_for_change(changes)
                 self._place_address()
@@ -178,21 +178,23 @@ class CvipNode:
         self._full_look_due = now + _FULL_LOOK_S
         states = {number: member.state for number, member in self._members.content.items()}
         reports = self._reports.recent_reports()
-        living = {
+        living_members = {
             node.number: reports[node.number]
             for node in cluster.nodes
             if node.number in reports and states.get(node.number) != membership.DOWN
         }
-        leaving = [number for number in living if states.get(number) in (membership.SHUTDOWN, membership.GOINGDOWN)]
+        leaving = [
+            number for number in living_members if states.get(number) in (membership.SHUTDOWN, membership.GOINGDOWN)
+        ]
         silent = [node.number for node in cluster.nodes if node.ip in self._silent]
         settings = self._settings.content
         loads = load_figures.read_loads(self._root) if any(rule.by_load for rule in settings.ports) else {}
-        served = cvip_state.plan_pools(settings, living, leaving, silent, loads)
+        served = cvip_state.plan_pools(settings, living_members, leaving, silent, loads)
         present = cvip_state.CvipState(self._address, self._director, served)
         if present != self._state:
             files.write_file(self._root / cvip_state.FILE, cvip_state.format_state(present), durable=False)
             self._state = present
-        ready = self._director != self._number or self._has_heard_all(states, living)
+        ready = self._director != self._number or self._has_heard_all(states, living_members)
         if ready and now >= self._director_due:
             try:
                 self._direct(cluster, present, [number for number, word in states.items() if word == membership.DOWN])

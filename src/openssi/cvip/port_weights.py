@@ -76,12 +76,12 @@ class CvipSettings:
 
         A UDP port from ``first_client_port`` on may be a client's: a rule that begins below does not mean it.
         """
-        named = (
+        port_rules = (
             first_client_port <= rule.first <= port.number <= rule.last and (not rule.nodes or node in rule.nodes)
             for rule in self.ports
         )
         return self.weight(port.number, node) > 0 and (
-            port.protocol == "tcp" or port.number < first_client_port or any(named)
+            port.protocol == "tcp" or port.number < first_client_port or any(port_rules)
         )
 
     def with_rule(self, new: PortWeight) -> CvipSettings:

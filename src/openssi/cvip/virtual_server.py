@@ -83,12 +83,12 @@ def plan_rules(
                 rules.append(f"{'-a' if old is None else '-e'} {service} -r {server}:{port.number} -g -w {weight}")
     for port, present in table.items():
         service = f"{_PROTOCOL_OPTIONS[port.protocol]} {address}:{port.number}"
-        gone = {server: old for server, old in present.items() if server not in servers.get(port, {})}
-        busy = {server for server, old in gone.items() if old.connections and server in living}
+        old_servers = {server: old for server, old in present.items() if server not in servers.get(port, {})}
+        busy = {server for server, old in old_servers.items() if old.connections and server in living}
         if port not in servers and not busy:
             rules.append(f"-D {service}")
             continue
-        for server, old in gone.items():
+        for server, old in old_servers.items():
             if server not in busy:
                 rules.append(f"-d {service} -r {server}:{port.number}")
             elif old.weight:

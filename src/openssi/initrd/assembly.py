@@ -135,14 +135,14 @@ def _firmware_entry(name: str, path: Path, located: Mapping[str, Path]) -> cpio.
 
 
 def _base(inputs: InitrdInputs, modules: dict[str, Path], information: ModinfoCache) -> list[cpio.CpioEntry]:
-    kernel, chosen = inputs.kernel, inputs.chosen
+    kernel, drivers = inputs.kernel, inputs.chosen
     aliases = {name: information.read_field(name, "alias") for name in modules}
     texts = {
         f"lib/modules/{kernel.version}/modules.dep": module_tables.format_dependencies(kernel, modules),
         f"lib/modules/{kernel.version}/modules.alias": module_tables.format_aliases(kernel, aliases),
-        "etc/modprobe.d/openssi.conf": module_tables.format_settings(kernel, modules, chosen.options),
-        "lib/openssi/drivers": (" ".join(chosen.modules) or "none") + "\n",
-        "lib/openssi/load": " ".join(module_tables.always_loaded(kernel, chosen, aliases)) + "\n",
+        "etc/modprobe.d/openssi.conf": module_tables.format_settings(kernel, modules, drivers.options),
+        "lib/openssi/drivers": (" ".join(drivers.modules) or "none") + "\n",
+        "lib/openssi/load": " ".join(module_tables.always_loaded(kernel, drivers, aliases)) + "\n",
     }
     entries = [
         cpio.file_entry("init", (inputs.parts / "init").read_bytes(), 0o755),

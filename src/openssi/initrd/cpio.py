@@ -40,11 +40,11 @@ def symlink_entry(name: str, target: str) -> CpioEntry:
 
 def add_directories(entries: Iterable[CpioEntry]) -> list[CpioEntry]:
     """Return ``entries`` and the missing directories above them, sorted by name."""
-    named = {entry.name: entry for entry in entries}
-    for name in list(named):
-        while (name := name.rpartition("/")[0]) and name not in named:
-            named[name] = directory_entry(name)
-    return [named[name] for name in sorted(named)]
+    entry_by_name = {entry.name: entry for entry in entries}
+    for name in list(entry_by_name):
+        while (name := name.rpartition("/")[0]) and name not in entry_by_name:
+            entry_by_name[name] = directory_entry(name)
+    return [entry_by_name[name] for name in sorted(entry_by_name)]
 
 
 def pack_cpio(entries: Iterable[CpioEntry], date: int) -> bytes:

@@ -82,7 +82,7 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
 
     Raises Error with similar names if it does not have one, unless that one is optional.
     """
-    chosen: dict[str, None] = {}
+    module_names: dict[str, None] = {}
     options: dict[str, tuple[str, ...]] = {}
     builtin: list[str] = []
     lacking: list[str] = []
@@ -115,14 +115,14 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
         for module in modules:
             if module in excluded:
                 continue
-            chosen[module] = None
+            module_names[module] = None
             if module in kernel.blacklist:
                 notes.append(f"{request.where}: '{module}' is blacklisted in modprobe.d: no device will load it")
             if words:
                 options[module] = options.get(module, ()) + words
     if lacking:
         notes.append(f"optional, and not in kernel {kernel.version}: {', '.join(lacking)}")
-    return ChosenDrivers(tuple(chosen), options, tuple(builtin), excluded, tuple(notes))
+    return ChosenDrivers(tuple(module_names), options, tuple(builtin), excluded, tuple(notes))
 
 
 def _options(request: DriverRequest, kernel: Modules) -> tuple[str, ...]:

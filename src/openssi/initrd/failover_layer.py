@@ -27,14 +27,14 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
     Equal files give equal bytes. Error names a program that is not installed.
     """
     data = data or root / DATA
-    listed = list(_list_programs(root, data / "programs"))
+    program_list = list(_list_programs(root, data / "programs"))
     for name in programs:
         matches = sorted(root.glob(name.strip("/")))
         if not matches:
             raise Error(f"{name}: not installed", hint=run.missing_program(Path(name).name).hint)
-        listed += matches
-    linked = [path for path in listed if path.is_file() and _is_elf(path)]
-    entries = {_name(root, path): _entry(root, path) for path in (*listed, *_libraries(root, linked))}
+        program_list += matches
+    linked = [path for path in program_list if path.is_file() and _is_elf(path)]
+    entries = {_name(root, path): _entry(root, path) for path in (*program_list, *_libraries(root, linked))}
     for path in sorted((data / "layer").rglob("*")):
         if path.is_file():
             text = path.read_bytes()

@@ -41,11 +41,11 @@ def format_aliases(kernel: Modules, aliases: Mapping[str, Sequence[str]]) -> str
     Aliases that modprobe.d gives to one of them are left out: format_settings() has these.
     """
     lines = []
-    taken = {pattern for pattern, module in kernel.own_aliases if module in aliases}
+    own_patterns = {pattern for pattern, module in kernel.own_aliases if module in aliases}
     for name, patterns in aliases.items():
         together = [module for module in _with_softdeps(kernel, name) if module in aliases]
         for pattern in dict.fromkeys(patterns):
-            if pattern in taken:
+            if pattern in own_patterns:
                 continue
             lines += [f"alias {_without_ranges(pattern)} {module}\n" for module in reversed(together)]
     return "".join(lines)

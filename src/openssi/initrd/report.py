@@ -56,10 +56,10 @@ def missing_firmware_lines(missing: tuple[MissingFirmware, ...]) -> Iterator[str
         by_module.setdefault(file.module, []).append(file)
     for module, lacking in by_module.items():
         names = [file.name for file in lacking]
-        shown = ", ".join(names[:2]) + (f" and {len(names) - 2} more" if len(names) > 2 else "")
+        examples = ", ".join(names[:2]) + (f" and {len(names) - 2} more" if len(names) > 2 else "")
         packages = sorted({file.package for file in lacking if file.package})
         remedy = f"apt install {' '.join(packages)}" if packages else "no Debian package is known to have it"
-        yield f"{module}: some devices need firmware that is not installed: {shown} ({remedy})"
+        yield f"{module}: some devices need firmware that is not installed: {examples} ({remedy})"
 
 
 def list_initrd_files(image: bytes, where: str) -> Iterator[str]:

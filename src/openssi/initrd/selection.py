@@ -37,10 +37,10 @@ def select_modules(kernel: Modules, chosen: ChosenDrivers, information: ModinfoC
             raise Error(f"kernel {kernel.version} has no module '{name}', which {reason} needs")
         for module in kernel.closure(match.modules, without=chosen.excluded):
             why.setdefault(module, reason if module in match.modules else f"needed by {name}")
-    asked = frozenset(why)
+    needed_modules = frozenset(why)
     _add_partners(kernel, chosen, information, why)
     _refuse_missing(kernel, chosen, why)
-    return SelectedModules(why, frozenset(why) - asked)
+    return SelectedModules(why, frozenset(why) - needed_modules)
 
 
 def _add_partners(kernel: Modules, chosen: ChosenDrivers, information: ModinfoCache, why: dict[str, str]) -> None:

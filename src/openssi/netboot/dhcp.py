@@ -189,14 +189,14 @@ def find_stale_leases(leases: Iterable[DhcpLease], nodes: Iterable[NetbootNode],
     While dnsmasq keeps such a lease, the node that should have the address gets one of the pool, which no other node expects.
     """
     addresses = {mac: node.ip for node in nodes for mac in parse_macs(node.mac).split(",")}
-    taken = set(addresses.values())
+    used_addresses = set(addresses.values())
     first, last = IPv4Address(on.first), IPv4Address(on.last)
     stale = []
     for lease in leases:
         if lease.mac in addresses:
             right = lease.ip == addresses[lease.mac]
         else:
-            right = lease.ip not in taken and first <= IPv4Address(lease.ip) <= last and lease.expires != 0
+            right = lease.ip not in used_addresses and first <= IPv4Address(lease.ip) <= last and lease.expires != 0
         if not right:
             stale.append(lease)
     return stale

@@ -146,18 +146,18 @@ def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
         seconds: dict[str, list[float]] = {title: [] for title in commands}
         for _ in range(times):
             for title, argv in commands.items():
-                begun = time.monotonic()
+                start_time = time.monotonic()
                 run.run(argv, env=env, timeout=600)
-                seconds[title].append(time.monotonic() - begun)
+                seconds[title].append(time.monotonic() - start_time)
     ours, theirs = (statistics.median(seconds[title]) for title in ("onall", "clush"))
     return BenchRow("onall true", ours, "clush", theirs, "s", _FAN_OUT_RATIO)
 
 
 def _wall(root: Path, words: tuple[str, ...], env: dict[str, str]) -> float:
     program = next(path for path in (root / "bin" / words[0], root / "sbin" / words[0]) if path.exists())
-    begun = time.monotonic()
+    start_time = time.monotonic()
     status, _, err = run.run_status([sys.executable, program, *words[1:]], env=env, timeout=60)
-    took = time.monotonic() - begun
+    took = time.monotonic() - start_time
     # The exit status of ssi-status and of ksync's check is 1 when something needs attention.
     if status > 1 or (status == 1 and err):
         raise Error(f"{' '.join(words)}: exit status {status}: {err.decode(errors='replace').strip()}")

@@ -55,10 +55,10 @@ def measure_pools(times: int, root: Path) -> dict[str, float]:
 
     def measure(name: str, change: Callable[[], object], port: Port, nodes: dict[int, int]) -> None:
         time.sleep(random.uniform(0, 0.1))  # noqa: S311  # at any moment between two looks of the daemons
-        begun = time.monotonic()
+        start_time = time.monotonic()
         change()
         wait_for_pool(root, port, nodes)
-        waits.setdefault(name, []).append((time.monotonic() - begun) * 1000)
+        waits.setdefault(name, []).append((time.monotonic() - start_time) * 1000)
 
     servers = [socket.create_server(("", _STEADY.number))]
     wait_for_pool(root, _STEADY, {2: 1, 3: 1})

@@ -45,9 +45,9 @@ def measure_call(program: str, clock: Callable[[], int], times: int) -> float:
     """Return the median time of a call by ``clock``, without that of the program."""
     spent = []
     for _ in range(times):
-        begun = clock()
+        start_time = clock()
         process = os.posix_spawn(program, [Path(program).name], {"OPENSSI_LOADLEVEL": "1"})
-        spent.append(clock() - begun)
+        spent.append(clock() - start_time)
         os.waitpid(process, 0)
     return statistics.median(spent) / 1000
 
@@ -59,10 +59,10 @@ def measure_placed(times: int) -> list[float]:
     quiet = [(os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
     spent = []
     for argv, environment in calls * times:
-        begun = time.monotonic_ns()
+        start_time = time.monotonic_ns()
         if os.waitpid(os.posix_spawn(argv[0], argv, environment, file_actions=quiet), 0)[1]:
             sys.exit(f"{argv[0]}: did not run on node 2")
-        spent.append((time.monotonic_ns() - begun) / 1000)
+        spent.append((time.monotonic_ns() - start_time) / 1000)
     return [statistics.median(spent[turn::2]) for turn in (0, 1)]
 
 

@@ -139,8 +139,15 @@ def _dracut(peers: _Peers, kernel: Modules, image: str, *, generic: bool) -> Cal
     argv = ["dracut", "--force", "--quiet", "--no-hostonly", "--kver", peers.version, "--add", "network nfs"]
     if not generic:
         included = kernel.closure([*DRIVERS, *_NFS])
-        left = " ".join(sorted(set(kernel.dependencies) - set(included)))
-        argv += ["--omit", "kernel-modules", "--omit-drivers", left, "--add-drivers", " ".join([*DRIVERS, *_NFS])]
+        other_drivers = " ".join(sorted(set(kernel.dependencies) - set(included)))
+        argv += [
+            "--omit",
+            "kernel-modules",
+            "--omit-drivers",
+            other_drivers,
+            "--add-drivers",
+            " ".join([*DRIVERS, *_NFS]),
+        ]
     return lambda: peers.cost(*argv, f"/{_SCRATCH}/{image}")
 
 

@@ -49,13 +49,13 @@ _TRIPLETS = {"amd64": "x86_64-linux-gnu", "arm64": "aarch64-linux-gnu", "all": "
 def make_tar(content: Mapping[str, bytes]) -> bytes:
     """Return a tar archive as dpkg-deb writes it: ``./`` in front, each directory before its content."""
     blocks = []
-    done = set()
+    directory_names = set()
     for name, data in content.items():
         parts = name.split("/")
         for depth in range(len(parts)):
             directory = "/".join([".", *parts[:depth]]) + "/"
-            if directory not in done:
-                done.add(directory)
+            if directory not in directory_names:
+                directory_names.add(directory)
                 blocks.append(_header(directory, tarfile.DIRTYPE, 0o755, 0))
         blocks += [_header(f"./{name}", tarfile.REGTYPE, 0o644, len(data)), data, bytes(-len(data) % tarfile.BLOCKSIZE)]
     archive = b"".join([*blocks, bytes(2 * tarfile.BLOCKSIZE)])
@@ -138,7 +138,7 @@ def write_dsc(source: str, version: str, binaries: Sequence[str], directory: Pat
             ".xz",
         ),
     }
-    listed = {
+    file_lists = {
         "Checksums-Sha1": ("sha1", parts),
         "Checksums-Sha256": ("sha256", parts),
         "Files": ("md5", parts),
@@ -153,7 +153,7 @@ def write_dsc(source: str, version: str, binaries: Sequence[str], directory: Pat
         "Standards-Version: 4.7.0",
         "Build-Depends: debhelper-compat (= 13)",
     ]
-    for field, (algorithm, content) in listed.items():
+    for field, (algorithm, content) in file_lists.items():
         text.append(f"{field}:")
         text += [f" {hashlib.new(algorithm, data).hexdigest()} {len(data)} {name}" for name, data in content.items()]
     for name, data in parts.items():
@@ -279,12 +279,12 @@ def generate_pool(directory: Path, count: int, *, seed: int = 1, extra: int = 5,
 
     The packages of a ``light`` pool have as many files and fields, but files of zeros.
     """
-    done = directory / "complete"
+    marker = directory / "complete"
     outside = directory / "extra"
-    if not done.exists():
+    if not marker.exists():
         maker = _maker(seed, light)
         _write(maker, directory, outside, count, extra)
-        done.write_text(f"{count} packages, seed {seed}\n")
+        marker.write_text(f"{count} packages, seed {seed}\n")
     return sorted(outside.iterdir())
 
 
@@ -295,8 +295,8 @@ def _write(maker: _Maker, directory: Path, outside: Path, count: int, extra: int
         source = maker.name()
         version = f"{maker.chance.randrange(9)}.{maker.chance.randrange(40)}-{maker.chance.randint(1, 5)}"
         # A source is in the pool or outside of it as a whole, so that an extra package is new in every respect.
-        left = count - deb_count if deb_count < count else count + extra - deb_count
-        binaries = maker.binaries(source)[:left]
+        remainder = count - deb_count if deb_count < count else count + extra - deb_count
+        binaries = maker.binaries(source)[:remainder]
         prefix = source[:4] if source.startswith("lib") else source[0]
         place = directory / "pool" / "main" / prefix / source if deb_count < count else outside
         place.mkdir(parents=True, exist_ok=True)

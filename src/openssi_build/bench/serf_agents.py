@@ -131,16 +131,16 @@ class AgentRoom:
 
 def measure_room(room: AgentRoom, count: int) -> dict[str, float]:
     """Return the figures of a room of ``count`` agents: seconds, per cent of a processor, MiB, numbers of false alarms."""
-    begun = time.time()
+    start_time = time.time()
     for number in range(1, count + 1):
         room.start(number)
         if number == 1:
             time.sleep(1)
     while room.alive() < count:
-        if time.time() - begun > 180:
+        if time.time() - start_time > 180:
             raise Error(f"{room.alive()} of {count} agents alive after 180 s")
         time.sleep(0.5)
-    figures = {"all alive s": time.time() - begun}
+    figures = {"all alive s": time.time() - start_time}
     figures |= _idle(room, count)
     killed: set[int] = set()
     ones = []

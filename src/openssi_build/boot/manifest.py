@@ -98,19 +98,19 @@ def check_manifest(directory: Path, keyring: bytes) -> int:
             raise Error(f"{directory}: no boot images: no {name}", hint="inv netboot-images makes them")
     signature = (directory / SIGNATURE).read_bytes()
     where = str(directory / SIGNATURE)
-    signed = open_signed_text((directory / SUMS).read_bytes(), keyring, where, signature=signature)
-    listed = parse_manifest(signed.text.decode())
-    for name, sum_ in listed.items():
+    signed_sums = open_signed_text((directory / SUMS).read_bytes(), keyring, where, signature=signature)
+    file_sums = parse_manifest(signed_sums.text.decode())
+    for name, sum_ in file_sums.items():
         path = files.path_below(directory, name)
         if path.is_symlink() or not path.is_file() or hash_file(path) != sum_:
             raise Error(f"{path}: differs from {SUMS}", hint="make or fetch it again")
-    links = _derive_links(directory, listed)
-    for name, path in _unlisted_files(directory, listed):
+    links = _derive_links(directory, file_sums)
+    for name, path in _unlisted_files(directory, file_sums):
         if path.is_symlink() and links.get(name) == str(path.readlink()):
             continue
         if not _is_named_by_content(name, path):
             raise Error(f"{directory}: {name!r}: not in {SUMS}", hint="remove it: a machine could boot from it")
-    return len(listed)
+    return len(file_sums)
 
 
 def _derive_links(directory: Path, listed: Mapping[str, str]) -> dict[str, str]:

@@ -151,8 +151,8 @@ def _packages(
 ) -> tuple[list[DebianPackage], list[DebianPackage]]:
     """Return the Debian packages that a boot image is made of: those of the kernel, ``kernel``, and the others."""
     description = qualified_kernels.read_description(project.root, settings.kernel)
-    held = qualified_kernels.read_held_kernel(project, settings.kernel)
-    assert held  # since the image was made
+    held_kernel = qualified_kernels.read_held_kernel(project, settings.kernel)
+    assert held_kernel  # since the image was made
     others = []
     source = project.apt(
         suite=description.release, architecture=description.architecture, component="main non-free-firmware"
@@ -160,7 +160,7 @@ def _packages(
     for name in ("busybox-static", *settings.firmware):
         with contextlib.suppress(apt.UnknownPackageError):  # a package that the mirror lacks is not in the image either
             others.append(source.show([name])[name])
-    return [read_debian_package(deb, held.files[deb.name]) for deb in kernel], others
+    return [read_debian_package(deb, held_kernel.files[deb.name]) for deb in kernel], others
 
 
 def _media(out: Path, sources: dict[str, Path]) -> list[str]:

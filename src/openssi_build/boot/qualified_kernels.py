@@ -322,16 +322,16 @@ def _from_pool(repo: Path, path: Path, digest: str) -> bool:
 
 
 def _download(name: str, word: str, path: Path, source: apt.Apt) -> None:
-    gone = Error(
+    missing_error = Error(
         f"{word}: held by kernels/{name}.toml of the repository, but gone from cache, repository and mirror",
         hint="inv qualify moves to the newest",
     )
     try:
         deb = source.download([word])[word]
     except Error:
-        raise gone from None
+        raise missing_error from None
     if deb != path:
-        raise gone
+        raise missing_error
 
 
 def kernel_abi(tree: Path) -> str:

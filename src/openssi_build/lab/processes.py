@@ -43,9 +43,9 @@ def read_state(directory: Path) -> LabState:
     """Return the process numbers of the cluster in ``directory``, empty if there is none; raises Error if they are damaged."""
     path = directory / _STATE
     try:
-        read = json.loads(path.read_text())
-        machines = {int(number): RunningMachine(**machine) for number, machine in read["machines"].items()}
-        return LabState(read["helpers"], machines)
+        document = json.loads(path.read_text())
+        machines = {int(number): RunningMachine(**machine) for number, machine in document["machines"].items()}
+        return LabState(document["helpers"], machines)
     except FileNotFoundError:
         return LabState()
     except (ValueError, KeyError, TypeError, AttributeError) as problem:

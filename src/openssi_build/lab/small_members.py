@@ -176,8 +176,13 @@ def make_members(
     ``boards`` is the list of management boards; the machines reach them on the host.
     """
     kernel = qualified_kernels.fetch_kernel(project)
-    listed = (project.root / "failover/modules").read_text().splitlines()
-    drivers = [*(line for line in listed if line and not line.startswith("#")), "virtio_net", "virtio_blk", "i6300esb"]
+    module_lines = (project.root / "failover/modules").read_text().splitlines()
+    drivers = [
+        *(line for line in module_lines if line and not line.startswith("#")),
+        "virtio_net",
+        "virtio_blk",
+        "i6300esb",
+    ]
     image_settings = InitrdSettings("test", drivers=(*drivers, *more_drivers), firmware=())
     inputs, _ = initrd_images.fetch_initrd_inputs(project, image_settings, kernel)
     top = lab.directory / "root"

@@ -71,14 +71,14 @@ def start_trial(project: Project, *, nodes: int = 3, boot: str = "pxe", record: 
         raise Error(f"--nodes {nodes}: {memory.text}", hint=memory.remedy)
     watch.clear_trial(root)
     console = make_console()
-    shown = StepDisplay(console, directory)
+    display = StepDisplay(console, directory)
     with run.interrupted_by_signals():
         repo = build.make_repository_by_content(project, console)
-        with shown.step("disk with Debian for the first node", 40):
+        with display.step("disk with Debian for the first node", 40):
             disk = disk_image.make_disk(project, log_to=project.log / "lab-disk.log")
         with Lab(directory, repo, lasting=True, platform=project.platform) as lab:
             walk = Walk(lab, guide.read_guide(root, repo, lab.url, CARD, NETWORK))
-            take_steps(walk, [*plan_first_steps(disk), *plan_node_steps(ways)], shown)
+            take_steps(walk, [*plan_first_steps(disk), *plan_node_steps(ways)], display)
             members = walk.ok("cluster -v").rstrip()
             if record:
                 files.write_file(record, finish_recording(walk, f"inv lab --nodes {nodes} --boot {boot}", nodes))

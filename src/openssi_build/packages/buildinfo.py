@@ -82,8 +82,8 @@ def settle_buildinfo(path: Path) -> None:
     after = text.encode()
     path.write_bytes(after)
     for changes in path.parent.glob("*.changes"):
-        listed = changes.read_text("utf-8")
+        changes_text = changes.read_text("utf-8")
         for name in ("md5", "sha1", "sha256"):
             old, new = (f"{hashlib.new(name, content).hexdigest()} {len(content)} " for content in (before, after))
-            listed = listed.replace(old, new)
-        changes.write_text(listed, "utf-8")
+            changes_text = changes_text.replace(old, new)
+        changes.write_text(changes_text, "utf-8")

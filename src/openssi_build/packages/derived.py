@@ -219,9 +219,9 @@ def _collect(chroot: Chroot, name: str, version: str, directory: Path) -> None:
     upstream = version.partition(":")[2] or version
     directory.mkdir()
     dsc = chroot.copy_out(f"/build/{name}_{upstream}.dsc", directory)
-    listed = re.findall(r"^ [0-9a-f]{64} \d+ (\S+)$", dsc.read_text(), re.MULTILINE)
+    file_names = re.findall(r"^ [0-9a-f]{64} \d+ (\S+)$", dsc.read_text(), re.MULTILINE)
     built = [path.name for pattern in ("*.deb", f"*{SUFFIX}") for path in (chroot.path / "build").glob(pattern)]
-    for file in (*listed, *built):
+    for file in (*file_names, *built):
         chroot.copy_out(f"/build/{file}", directory)
     for path in directory.glob(f"*{SUFFIX}"):
         settle_buildinfo(path)

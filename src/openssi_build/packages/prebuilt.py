@@ -70,14 +70,14 @@ def find_packages(project: Project, paths: Iterable[Path], suite: str, component
                 project.say(f"{package}: left out: a package of Debian's installer")
             else:
                 pairs.append((package, changes))
-    listed = {package for package, changes in pairs if changes}
-    pairs = [(package, changes) for package, changes in pairs if changes or package not in listed]
+    listed_packages = {package for package, changes in pairs if changes}
+    pairs = [(package, changes) for package, changes in pairs if changes or package not in listed_packages]
     lists = dict.fromkeys(changes for _, changes in pairs)
     places = {changes: _choose_place(project, changes, suite, component) for changes in lists}
-    chosen: dict[str, dict[Path, None]] = {}
+    paths_by_place: dict[str, dict[Path, None]] = {}
     for package, changes in pairs:
-        chosen.setdefault(places[changes], {})[package] = None
-    return {place: list(packages) for place, packages in chosen.items()}
+        paths_by_place.setdefault(places[changes], {})[package] = None
+    return {place: list(packages) for place, packages in paths_by_place.items()}
 
 
 def _choose_place(project: Project, changes: Path | None, suite: str, component: str) -> str:
@@ -110,8 +110,10 @@ def _list_packages(path: Path) -> list[_Listed]:
     if path.is_dir():
         files = sorted(file for file in path.rglob("*") if file.is_file())
         lists = [file for file in files if file.suffix == ".changes"]
-        listed: list[_Listed] = [(file, changes) for changes in lists for file in _read_changes(changes, whole=False)]
-        return [*listed, *((file, None) for file in files if file.suffix in PACKAGES)]
+        listed_files: list[_Listed] = [
+            (file, changes) for changes in lists for file in _read_changes(changes, whole=False)
+        ]
+        return [*listed_files, *((file, None) for file in files if file.suffix in PACKAGES)]
     if not path.exists():
         raise Error(f"{path}: no such file", hint=_EXPECTED)
     if path.suffix == ".changes":
@@ -127,10 +129,10 @@ def _read_changes(path: Path, *, whole: bool) -> Iterator[Path]:
     """Yield the packages that a .changes lists, deb-changes(5), each compared with its size and hash there; ``whole``: none may lack."""
     try:
         changes = Changes(bytes(pool.load_file(path)[0]))
-        listed = [(path.with_name(entry["name"]), entry) for entry in changes.get("Checksums-Sha256", [])]
+        listed_files = [(path.with_name(entry["name"]), entry) for entry in changes.get("Checksums-Sha256", [])]
     except (KeyError, TypeError, ValueError):
         raise Error(f"{path}: Checksums-Sha256: expected a hash, a size and a name in each line") from None
-    for file, entry in listed:
+    for file, entry in listed_files:
         if file.parent != path.parent or file.suffix not in PACKAGES:
             continue
         if not os.path.lexists(file):

@@ -218,8 +218,8 @@ class PublishedContents:
     def _signature_names(self, number: int) -> list[str]:
         """Return the files of a snapshot that are read before anything else."""
         prefixes = sorted(self._trees.get(number, {""}))  # without any, the flat tree's are named as missing
-        signed = [f"{prefix}{name}" for prefix in prefixes for name in ("InRelease", "Release.gpg")]
-        return [f"{snapshot_records.DIRECTORY}/{number}/{name}" for name in (*signed, snapshot_records.RECORD)]
+        signatures = [f"{prefix}{name}" for prefix in prefixes for name in ("InRelease", "Release.gpg")]
+        return [f"{snapshot_records.DIRECTORY}/{number}/{name}" for name in (*signatures, snapshot_records.RECORD)]
 
     def _is_complete(self, number: int) -> bool:
         """Return True if all files of a snapshot of which only an interrupted publisher knows are there."""
@@ -232,13 +232,13 @@ class PublishedContents:
         if not trees.issuperset(self._read_record(number, self.keyring).releases):
             return False
         releases = self._open_releases(number, self.keyring)
-        listed = {
-            f"{directory}{prefix}{path}": listed.size
-            for prefix, signed in releases.items()
-            for path, listed in release.parse_listed_files(signed).items()
+        index_sizes = {
+            f"{directory}{prefix}{path}": index_sizes.size
+            for prefix, signed_release in releases.items()
+            for path, index_sizes in release.parse_listed_files(signed_release).items()
             if path.rpartition(".")[2] in COMPRESSIONS
         }
-        return all(self.listing.get(path) == size for path, size in listed.items())
+        return all(self.listing.get(path) == size for path, size in index_sizes.items())
 
     def _follows(self, number: int, kept: Sequence[int]) -> bool:
         """Return True if a complete snapshot was built on the last one of ``kept``: its publisher may have been overtaken."""
@@ -269,21 +269,25 @@ class PublishedContents:
         keyring = self.old_keyring if old else self.keyring
         directory = f"{snapshot_records.DIRECTORY}/{number}"
         releases = self._open_releases(number, keyring, old=old)
-        for prefix, signed in releases.items():
+        for prefix, signed_release in releases.items():
             path = f"{directory}/{prefix}Release.gpg"
             armor = self._read_signature(path)
             where = f"{self.target.name}: {path}"
-            open_signed_text(signed.text + b"\n", keyring, where, signature=armor, expired=old)
+            open_signed_text(signed_release.text + b"\n", keyring, where, signature=armor, expired=old)
         return open_snapshot(self.top, number, releases, self.target.name)
 
     def _fetch_indexes(self) -> None:
-        for signed in self.signed:
-            for prefix, text in signed.releases.items():
-                for name, listed in release.parse_listed_files(text).items():
-                    self.sizes[f"{signed.directory}/{prefix}{name}"] = listed.size
-                    self.sizes[snapshots.by_hash_path(f"{prefix}{name}", listed.sha256)] = listed.size
+        for signed_snapshot in self.signed:
+            for prefix, text in signed_snapshot.releases.items():
+                for name, index_file in release.parse_listed_files(text).items():
+                    self.sizes[f"{signed_snapshot.directory}/{prefix}{name}"] = index_file.size
+                    self.sizes[snapshots.by_hash_path(f"{prefix}{name}", index_file.sha256)] = index_file.size
         self._fetch(
-            {path: digest for signed in self.signed for path, digest in signed.signed_files().items()},
+            {
+                path: digest
+                for signed_snapshot in self.signed
+                for path, digest in signed_snapshot.signed_files().items()
+            },
             "fetching indexes",
         )
 
@@ -299,14 +303,16 @@ class PublishedContents:
             self._fetch_unchecked([top])
             raise self._error(top, f"not that of snapshot {newest.record.number}, the newest")
         allowed: dict[str, set[str]] = {}
-        for signed in {public, newest}:
-            names = [f"{prefix}{name}" for prefix in signed.record.releases for name in snapshots.SIGNED]
-            for path in (*signed.record.indexes, *names):
-                allowed.setdefault(path, set()).add(hash_file(self.top / signed.directory / path))
+        for signed_snapshot in {public, newest}:
+            names = [f"{prefix}{name}" for prefix in signed_snapshot.record.releases for name in snapshots.SIGNED]
+            for path in (*signed_snapshot.record.indexes, *names):
+                allowed.setdefault(path, set()).add(hash_file(self.top / signed_snapshot.directory / path))
         by_hash: dict[str, str] = {}
-        for signed in self.signed:
-            paths = {snapshots.by_hash_path(path, digest): digest for path, digest in signed.record.indexes.items()}
-            needed = signed is newest and public is newest
+        for signed_snapshot in self.signed:
+            paths = {
+                snapshots.by_hash_path(path, digest): digest for path, digest in signed_snapshot.record.indexes.items()
+            }
+            needed = signed_snapshot is newest and public is newest
             by_hash |= {path: digest for path, digest in paths.items() if needed or path in self.listing}
         plain = [path for path in allowed if public is newest or path in self.listing]
         self._fetch_unchecked([*plain, *by_hash], "fetching indexes")
@@ -327,8 +333,8 @@ class PublishedContents:
         """Return the SHA256 of the files of all boot images by path; downloads each SHA256SUMS."""
         sums: dict[str, str] = {}
         by_hash: dict[str, set[str]] = {}  # by directory of an architecture
-        for signed in self.signed:
-            for place, versions in signed.images.items():
+        for signed_snapshot in self.signed:
+            for place, versions in signed_snapshot.images.items():
                 for version in versions.keys() - {CURRENT}:
                     sums[f"{place}/{version}/images/{SUMS}"] = versions[version]
                     by_hash.setdefault(place, set()).add(versions[version])
@@ -348,12 +354,12 @@ class PublishedContents:
     def _pool_files(self) -> dict[str, str]:
         digests: dict[str, str] = {}
         withdrawn = self.signed[-1].record.withdrawn_paths
-        for signed in self.signed:
-            for path, file in signed.pool_files().items():
-                if path in withdrawn and signed is not self.signed[-1]:
+        for signed_snapshot in self.signed:
+            for path, file in signed_snapshot.pool_files().items():
+                if path in withdrawn and signed_snapshot is not self.signed[-1]:
                     continue
                 if not path.startswith("pool/") or digests.setdefault(path, file.sha256) != file.sha256:
-                    raise self._error(signed.directory, f"names {path!r}: expected one file below pool")
+                    raise self._error(signed_snapshot.directory, f"names {path!r}: expected one file below pool")
                 if self.listing.get(path, file.size) != file.size:  # known before anything of any size is downloaded
                     raise self._changed(path, f"has {self.listing[path]} bytes, and {file.size} are signed")
                 self.sizes[path] = file.size
@@ -369,15 +375,17 @@ class PublishedContents:
         # dropped, or is being uploaded before its snapshot.
         versions = tuple(
             f"{place}/{version}/"
-            for signed in self.signed
-            for place, listed in signed.images.items()
-            for version in listed
+            for signed_snapshot in self.signed
+            for place, image_digests in signed_snapshot.images.items()
+            for version in image_digests
         )
         dropped = {
             path for path in self.recorded | self.untrusted if not path.startswith(versions) or "/by-hash/" in path
         }
         own_paths = {*self.read, *self.files}
-        own_paths |= {f"{snapshots.KERNELS}/{name}" for signed in self.signed for name in signed.record.kernels}
+        own_paths |= {
+            f"{snapshots.KERNELS}/{name}" for signed_snapshot in self.signed for name in signed_snapshot.record.kernels
+        }
         own_paths |= self.extras | self.links.keys() | self._find_copies(own_paths)
         unknown = sorted(self.listing.keys() - own_paths)
         ours = [path for path in unknown if is_repository_path(path)]
@@ -396,10 +404,10 @@ class PublishedContents:
     @cached_property
     def links(self) -> dict[str, str]:
         """The symbolic links of the repository, by path, with the text of each."""
-        links = {f"{signed.directory}/pool": "../../pool" for signed in self.signed}
-        for signed in self.signed:
-            if signed.record.number in self.numbers:  # a publisher deletes the link of a dropped one at once
-                links |= {f"{place}/{CURRENT}": versions[CURRENT] for place, versions in signed.images.items()}
+        links = {f"{signed_snapshot.directory}/pool": "../../pool" for signed_snapshot in self.signed}
+        for signed_snapshot in self.signed:
+            if signed_snapshot.record.number in self.numbers:  # a publisher deletes the link of a dropped one at once
+                links |= {f"{place}/{CURRENT}": versions[CURRENT] for place, versions in signed_snapshot.images.items()}
         return links
 
     def _find_copies(self, known: Iterable[str]) -> set[str]:
@@ -408,8 +416,8 @@ class PublishedContents:
             return set()
         return {
             f"{place}/{CURRENT}/{path.removeprefix(begins)}"
-            for signed in self.signed
-            for place, versions in signed.images.items()
+            for signed_snapshot in self.signed
+            for place, versions in signed_snapshot.images.items()
             for begins in (f"{place}/{versions[CURRENT]}/",)
             for path in known
             if path.startswith(begins)

@@ -188,15 +188,15 @@ class _Publisher:
                 hint="move it away, or publish to a directory or prefix of its own; nothing was written",
             )
         result.foreign = sorted(listing.keys() - own)
-        gone = sorted((own & listing.keys()) - self.items.keys())
-        dropped = {path: min(self.now, recorded.get(path, self.now)) for path in gone}
+        old_paths = sorted((own & listing.keys()) - self.items.keys())
+        dropped = {path: min(self.now, recorded.get(path, self.now)) for path in old_paths}
         withdrawn = self.snapshot.withdrawn_paths
         result.deleted = [
             path
             for path, date in dropped.items()
             if date + self.grace < self.now or path in withdrawn or tree.is_changeable(path)
         ]
-        result.doomed = [path for path in gone if path not in result.deleted]
+        result.doomed = [path for path in old_paths if path not in result.deleted]
         return _PublishPlan(result, public, dropped, own | new)
 
     def _check_pool(self, uploads: Set[str]) -> None:
@@ -262,8 +262,8 @@ class _Publisher:
         before = [item for item in plan.result.uploads if item.phase != tree.PHASES[-1]]
         if before:
             # No Release names these yet, nor what an interrupted publisher left; this one may be interrupted too.
-            left = {path: date for path, date in read_dropped_files(self.target).items() if path in self.items}
-            self._write_dropped(plan.dropped | left | {item.path: self.now for item in before})
+            drop_dates = {path: date for path, date in read_dropped_files(self.target).items() if path in self.items}
+            self._write_dropped(plan.dropped | drop_dates | {item.path: self.now for item in before})
         for phase, items in tree.group_by_phase(uploads):
             if phase == tree.PHASES[-1]:
                 self._verify(before)

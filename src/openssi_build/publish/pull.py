@@ -70,7 +70,9 @@ def pull_repository(
             if not allowed.older:
                 contents.check_history()
             # Some were only read for the checks: revoked keys alone have signed them, or a publisher was interrupted.
-            for number in {*snapshots.snapshot_numbers(fetched)} - {signed.record.number for signed in contents.signed}:
+            for number in {*snapshots.snapshot_numbers(fetched)} - {
+                signed_snapshot.record.number for signed_snapshot in contents.signed
+            }:
                 shutil.rmtree(fetched / snapshot_records.DIRECTORY / str(number))
             check_newest(fetched, minimum_states, allowed, origin=target.name, now=now())
             contents.derive_files()

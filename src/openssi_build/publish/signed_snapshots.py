@@ -38,22 +38,22 @@ class SignedSnapshot:
     @cached_property
     def images(self) -> ListedImages:
         """The boot images that its Releases list."""
-        listed: ListedImages = {}
-        for prefix, signed in self.releases.items():
-            listed |= image_versions.parse_listed_images(signed, prefix, self.record.current)
-        return listed
+        listed_images: ListedImages = {}
+        for prefix, signed_release in self.releases.items():
+            listed_images |= image_versions.parse_listed_images(signed_release, prefix, self.record.current)
+        return listed_images
 
     @property
     def digest(self) -> str:
         """The digest by which the next snapshot names this one."""
-        return snapshot_records.hash_releases(signed.text + b"\n" for signed in self.releases.values())
+        return snapshot_records.hash_releases(signed_release.text + b"\n" for signed_release in self.releases.values())
 
     def signed_files(self) -> dict[str, str]:
         """Return the SHA256 of changes.json, Release and every index file of the snapshot, by path below the repository."""
         digests = {f"{self.directory}/{path}": digest for path, digest in self.record.indexes.items()}
         digests[f"{self.directory}/{snapshot_records.CHANGES}"] = self.record.changes
-        for prefix, signed in self.releases.items():
-            digests[f"{self.directory}/{prefix}Release"] = sha256(signed.text + b"\n").hexdigest()
+        for prefix, signed_release in self.releases.items():
+            digests[f"{self.directory}/{prefix}Release"] = sha256(signed_release.text + b"\n").hexdigest()
         return digests
 
     @cached_property
@@ -81,7 +81,10 @@ def open_snapshot(top: Path, number: int, releases: Mapping[str, SignedText], wh
     path = f"{snapshot_records.DIRECTORY}/{number}/{snapshot_records.RECORD}"
     content = (top / path).read_bytes()
     digest = sha256(content).hexdigest()
-    if any(release.parse_release_fields(signed).get(release.RECORD_FIELD) != digest for signed in releases.values()):
+    if any(
+        release.parse_release_fields(signed_release).get(release.RECORD_FIELD) != digest
+        for signed_release in releases.values()
+    ):
         raise Error(f"{where}: {path}: its hash is not the one that its Release names")
     return SignedSnapshot(top, releases, snapshot_records.parse_snapshot(content, number, f"{where}: {path}"))
 
@@ -95,8 +98,8 @@ def open_trees(top: Path, number: int, open_release: Callable[[str], SignedText]
     prefixes = open_snapshot(top, number, releases, where).record.releases
     suite = release.parse_release_fields(releases[""]).get("Codename")
     for prefix in prefixes:
-        signed = releases[prefix] = releases.get(prefix) or open_release(prefix)
-        fields = release.parse_release_fields(signed)
+        signed_release = releases[prefix] = releases.get(prefix) or open_release(prefix)
+        fields = release.parse_release_fields(signed_release)
         # The flat one has no Components.
         if prefix != (f"dists/{fields.get('Codename')}/" if fields.get("Components") else ""):
             raise Error(

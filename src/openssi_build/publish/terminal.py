@@ -105,11 +105,13 @@ def _list_states(project: Project, table: PublishSettings) -> list[PublishedStat
 def _refuse_development_key(project: Project, *, signs: bool) -> None:
     """Raise Error if ``out/repo`` is signed by the development key of the checkout, or, with ``signs``, would be."""
     path = project.root / signers.DEVELOPMENT_KEY
-    signed = signs and signers.signs_with_development_key(project.settings.signing)
+    has_development_key = signs and signers.signs_with_development_key(project.settings.signing)
     keyring = project.repo / Path(KEYRING).name
-    signed |= keyring.exists() and signers.has_development_key(keyring.read_bytes())  # perhaps that of another checkout
+    has_development_key |= keyring.exists() and signers.has_development_key(
+        keyring.read_bytes()
+    )  # perhaps that of another checkout
     ours = keyrings.read_public_keys(path, project.root, project.settings.signing) if path.exists() else b""
-    if signed or _find_signed((project.repo / "InRelease", *project.repo.glob("dists/*/InRelease")), ours):
+    if has_development_key or _find_signed((project.repo / "InRelease", *project.repo.glob("dists/*/InRelease")), ours):
         raise Error(
             f"{project.repo}: signed by the development key, which no client should trust",
             hint="inv keys make, then inv build-repo; for a trial, --development-key",

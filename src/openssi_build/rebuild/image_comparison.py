@@ -92,13 +92,13 @@ def _hold_kernels(project: Project, repository: PublishedRepository, recorded: M
             if not has_content(deb, digest, project.say):
                 repository.fetch_file(path, digest, deb)
         image, metapackage = (parse_package(stanza.decode()) for stanza in published)
-        held = qualified_kernels.HeldKernel(
+        held_kernel = qualified_kernels.HeldKernel(
             metapackage.name, description.suite, description.architecture, metapackage.version,
             image.name, image.version, debs,
         )  # fmt: skip
         record = qualified_kernels.record_path(project, name)
         record.parent.mkdir(parents=True, exist_ok=True)
-        record.write_text(held.toml())
+        record.write_text(held_kernel.toml())
 
 
 def _find_kernel(stanzas: Sequence[bytes], name: str, recorded: Mapping[str, str]) -> tuple[bytes, bytes] | None:

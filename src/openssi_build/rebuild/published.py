@@ -91,13 +91,13 @@ class PublishedRepository:
 
     def read_images(self, architecture: str) -> ListedVersion | None:
         """Return the current boot images, or None if there are none."""
-        listed: ListedImages = image_versions.parse_listed_images(self.signed, self._prefix, {})
+        listed_images: ListedImages = image_versions.parse_listed_images(self.signed, self._prefix, {})
         place = image_versions.images_directory(self.settings, architecture)
-        if place not in listed:
+        if place not in listed_images:
             return None
-        version = listed[place][CURRENT]
+        version = listed_images[place][CURRENT]
         directory = f"{place}/{version}/images"
-        sums = self.read_file(f"{directory}/{SUMS}", listed[place][version])
+        sums = self.read_file(f"{directory}/{SUMS}", listed_images[place][version])
         return ListedVersion(version, directory, dict(image_versions.parse_sums(sums.decode("utf-8", "replace"))))
 
 

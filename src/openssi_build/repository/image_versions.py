@@ -110,7 +110,7 @@ def plan_images(
     directory, oldest first.
     """
     places = [images_directory(settings, architecture) for architecture in settings.architectures]
-    listed = {place: dict(before[place]) for place in places if place in before}
+    listed_images = {place: dict(before[place]) for place in places if place in before}
     new = []
     for images in new_images:
         place = images_directory(settings, images.architecture)
@@ -118,17 +118,17 @@ def plan_images(
             raise Error(
                 f"{images.source}: architecture {images.architecture}: expected {', '.join(settings.architectures)}"
             )
-        versions = listed.setdefault(place, {})
+        versions = listed_images.setdefault(place, {})
         _refuse_other_files(repo / place / images.version, images)
         if not (repo / place / images.version).exists():
             new.append((place, images))
         versions |= {images.version: images.digest, CURRENT: images.version}
-    for place, versions in listed.items():
+    for place, versions in listed_images.items():
         if len(versions) - 1 > settings.keep:
             history = [current.get(place, "") for current in read_history()]
             for version in _surplus_versions(history, versions, settings.keep):
                 del versions[version]
-    return BootImagePlan(listed, tuple(new))
+    return BootImagePlan(listed_images, tuple(new))
 
 
 def _refuse_other_files(version: Path, images: PublishedImages) -> None:
@@ -154,18 +154,18 @@ def parse_listed_images(signed: SignedText | OwnText, prefix: str, current: Mapp
 
     ``current`` is the current version by directory: several versions may have equal SHA256SUMS, signed by different keys.
     """
-    listed: ListedImages = {}
+    listed_images: ListedImages = {}
     for path, index in release.parse_listed_files(signed).items():
         match = _LISTED.fullmatch(prefix + path)
         if match:
-            listed.setdefault(match[1], {})[match[2]] = index.sha256
-    for place, versions in listed.items():
+            listed_images.setdefault(match[1], {})[match[2]] = index.sha256
+    for place, versions in listed_images.items():
         digest = versions.pop(CURRENT, "")
         fitting = [version for version in versions if versions[version] == digest]
         if not fitting:
             raise Error(f"{place}: the Release does not list the current version", hint="inv build-repo --fresh")
         versions[CURRENT] = current[place] if current.get(place) in fitting else fitting[0]
-    return listed
+    return listed_images
 
 
 def list_image_sums(repo: Path, listed: ListedImages) -> dict[str, ListedFile]:
@@ -216,7 +216,9 @@ def remove_unlisted_images(repo: Path, named: Iterable[ListedImages]) -> None:
     releases = list(named)
     for top in find_image_directories(repo):
         place = top.relative_to(repo).as_posix()
-        digests = {version: digest for listed in releases for version, digest in listed.get(place, {}).items()}
+        digests = {
+            version: digest for listed_images in releases for version, digest in listed_images.get(place, {}).items()
+        }
         digests.pop(CURRENT, None)
         if not digests:
             shutil.rmtree(top)

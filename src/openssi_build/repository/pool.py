@@ -212,7 +212,7 @@ def read_dsc(origin: str, repository: str, component: str, architectures: Sequen
     path = _in_pool(origin, repository) or f"{proper}/{entry.package.decode()}_{upstream}.dsc"
     incoming = [IncomingFile(origin, path, note_file(status, digest))]
     directory, _, name = path.rpartition("/")
-    listed = [dsc.SourceFile(name, len(text), digest, _md5(text))]
+    source_files = [dsc.SourceFile(name, len(text), digest, _md5(text))]
     parts = [(_find_part(origin, repository, proper, file.name), file) for file in entry.files]
     parts += _find_buildinfos(origin, f"{repository}{proper}", entry, architectures)
     for part, file in parts:
@@ -220,8 +220,8 @@ def read_dsc(origin: str, repository: str, component: str, architectures: Sequen
         if len(data) != file.size or sha256(data).hexdigest() != file.sha256:
             raise Error(f"{part}: size or SHA256 differs from {Path(origin).name}")
         incoming.append(IncomingFile(part, f"{directory}/{file.name}", note_file(status, file.sha256)))
-        listed.append(file._replace(md5=_md5(data)))
-    stanza = dsc.format_sources_stanza(entry._replace(files=tuple(listed)), directory, origin)
+        source_files.append(file._replace(md5=_md5(data)))
+    stanza = dsc.format_sources_stanza(entry._replace(files=tuple(source_files)), directory, origin)
     return IncomingPackage((entry.package, entry.version, b"source"), stanza, b"", b"", b"", [], tuple(incoming))
 
 

@@ -63,7 +63,7 @@ def choose_packages(
     published: dict[str, list[_Published]] = {}
     for package in _list_published(tables, source):
         published.setdefault(package.name, []).append(package)
-    chosen = Promotion()
+    choice = Promotion()
     sources: set[tuple[bytes, bytes]] = set()
     for name in names:
         origins = _find_sources(published, name)
@@ -73,13 +73,13 @@ def choose_packages(
         sources |= origins
         for component, version in images:
             if version.architecture in settings.find_suite(to).architectures:
-                chosen.images.setdefault(settings.find_place(to, component), []).append(version)
+                choice.images.setdefault(settings.find_place(to, component), []).append(version)
             else:
-                chosen.remarks.append(
+                choice.remarks.append(
                     f"left out: boot images {version.version}: {to} has no architecture {version.architecture}"
                 )
     architectures = ("all", "source", *settings.find_suite(to).architectures)
-    taken: dict[tuple[str, str], str] = {}  # the newest version by name and architecture
+    newest_versions: dict[tuple[str, str], str] = {}  # the newest version by name and architecture
     packages = [package for package in chain.from_iterable(published.values()) if package.source in sources]
     namesakes = list(_list_published(tables, to, {package.name.encode() for package in packages}))
     present = {(package.component, package.stanza) for package in namesakes}
@@ -87,17 +87,17 @@ def choose_packages(
         if package.architecture in architectures:
             if (package.component, package.stanza) not in present:
                 place, path = settings.find_place(to, package.component), own_stanzas.stanza_files(package.stanza)[0][0]
-                chosen.packages.setdefault(place, []).append(repository / path)
-                chosen.stanzas.append(package.stanza)
+                choice.packages.setdefault(place, []).append(repository / path)
+                choice.stanzas.append(package.stanza)
             if package.architecture != "source":
-                taken[package.name, package.architecture] = package.version
+                newest_versions[package.name, package.architecture] = package.version
         else:
-            chosen.remarks.append(
+            choice.remarks.append(
                 f"left out: {package.name} {package.version}: {to} has no architecture {package.architecture}"
             )
-    chosen.remarks += _warn_of_newer(namesakes, to, taken)
-    chosen.remarks += _warn_of_dependencies(tables, to, published, sources)
-    return chosen
+    choice.remarks += _warn_of_newer(namesakes, to, newest_versions)
+    choice.remarks += _warn_of_dependencies(tables, to, published, sources)
+    return choice
 
 
 def _warn_of_dependencies(
@@ -193,12 +193,12 @@ def _find_images(
     name, _, version = pattern.partition("=")
     for place, versions in boot.items():
         _, codename, component, directory = place.split("/")
-        chosen = version or versions[CURRENT]
-        if codename == suite and fnmatch.fnmatchcase(directory, name) and chosen in versions:
-            source = repository / place / chosen / "images"
-            listed = (path for path, _ in image_versions.parse_sums((source / SUMS).read_text()))
+        image_version = version or versions[CURRENT]
+        if codename == suite and fnmatch.fnmatchcase(directory, name) and image_version in versions:
+            source = repository / place / image_version / "images"
+            image_paths = (path for path, _ in image_versions.parse_sums((source / SUMS).read_text()))
             architecture = directory.removeprefix("netboot-")
-            yield component, PublishedImages(source, (*listed, SUMS, f"{SUMS}.gpg"), architecture, chosen)
+            yield component, PublishedImages(source, (*image_paths, SUMS, f"{SUMS}.gpg"), architecture, image_version)
 
 
 def _describe_versions(published: Mapping[str, Sequence[_Published]], name: str) -> str:

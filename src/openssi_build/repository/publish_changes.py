@@ -51,7 +51,7 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 
 def list_changes(plans: Mapping[str, PackagePlan], edited: Mapping[str, IndexTable], main: str) -> PublishChanges:
     """Return the changes that ``plans`` make, by SUITE/COMPONENT; files that the ``edited`` tables name are not dropped."""
-    dropped = {own_stanzas.stanza_identity(stanza)[0] for decided in plans.values() for stanza in decided.dropped}
+    dropped = {own_stanzas.stanza_identity(stanza)[0] for suite_plan in plans.values() for stanza in suite_plan.dropped}
     remaining_paths = {
         path
         for name, table in (edited.items() if dropped else ())
@@ -84,8 +84,8 @@ def count_packages(
     """Return the numbers of binary and source packages of each suite: derived from the previous snapshot, or counted."""
     counts = {suite.codename: [0, 0] for suite in settings.suites}
     old_counts = (before.suites or {settings.suite: (before.packages, before.sources)}) if before else {}
-    named = {change.place.partition("/")[0] for change in (*changes.added, *changes.dropped) if change.place}
-    if old_counts.keys() != counts.keys() or not named <= counts.keys():
+    changed_suites = {change.place.partition("/")[0] for change in (*changes.added, *changes.dropped) if change.place}
+    if old_counts.keys() != counts.keys() or not changed_suites <= counts.keys():
         for name, table in edited.items():
             if has_stanzas(name):
                 counts[name.partition("/")[0]][name.endswith("/sources")] += sum(1 for _ in table.items())
@@ -118,11 +118,11 @@ def add_image_changes(
                 (),
                 others.get(place.rpartition("/")[0], ""),
             )
-            for place, versions in listed.items()
+            for place, versions in listed_images.items()
             for version in versions
             if version != image_versions.CURRENT
         }
-        for listed in (before, after)
+        for listed_images in (before, after)
     )
     again = [
         f"{place.rpartition('/')[2]} {versions[image_versions.CURRENT]} again"

@@ -69,8 +69,8 @@ def _remove_expired(
     unneeded = candidates - needed
     if unneeded:  # list_named() parses every stanza
         unneeded -= set(list_named())
-    doomed = [pool.find_pool_file(repository, path) for path in sorted(unneeded)]
-    for target in doomed:
+    unneeded_files = [pool.find_pool_file(repository, path) for path in sorted(unneeded)]
+    for target in unneeded_files:
         target.unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # not empty
             target.parent.rmdir()

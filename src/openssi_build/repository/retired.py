@@ -42,7 +42,7 @@ def read_suites(repository: Path, snapshot: Snapshot) -> dict[str, SuiteSettings
     trees = {
         prefix: read_own_release(repository / snapshot.directory, prefix) for prefix in snapshot.releases if prefix
     }
-    return {prefix: read_suite(signed) for prefix, signed in trees.items() if signed is not None}
+    return {prefix: read_suite(release_text) for prefix, release_text in trees.items() if release_text is not None}
 
 
 def read_published_stanzas(repository: Path, before: Snapshot, settings: RepositorySettings) -> dict[str, set[bytes]]:
@@ -80,8 +80,8 @@ def refuse_info_changes(
     These fields are its origin, its label and its default priority (apt-secure(8), "INFORMATION CHANGES").
     """
     for prefix in set(before.releases) & trees.keys() - {""}:
-        signed = read_own_release(repository / before.directory, prefix)
-        old = release.parse_release_fields(signed) if signed else {}
+        release_text = read_own_release(repository / before.directory, prefix)
+        old = release.parse_release_fields(release_text) if release_text else {}
         new = {
             "Origin": settings.origin,
             "Label": settings.label,
@@ -105,20 +105,20 @@ def list_empty_indexes(suite: SuiteSettings) -> dict[str, ListedFile]:
 def describe_changes(repository: Path, before: Snapshot, settings: RepositorySettings) -> Mapping[str, str]:
     """Return the suites, components and architectures of ``before`` that ``settings`` lacks, each with what clients will see."""
     configured = {suite.codename: suite for suite in settings.suites}
-    gone: dict[str, str] = {}
+    notes: dict[str, str] = {}
     for prefix, old in read_suites(repository, before).items():
         new = configured.get(old.codename)
         where = "" if prefix == before.releases[0] else f" of {old.codename}"
         if new is None:
             if any(path.startswith(prefix) for path in before.indexes):  # else it was retired before
-                gone[f"suite {old.codename}"] = "its clients update without errors and find no packages"
+                notes[f"suite {old.codename}"] = "its clients update without errors and find no packages"
         elif lost := [component for component in old.components if component not in new.components]:
             needed = " ".join(new.components)
-            gone |= {f"component {name}{where}": f"its clients need {needed} in their source" for name in lost}
+            notes |= {f"component {name}{where}": f"its clients need {needed} in their source" for name in lost}
         else:
             lost = [name for name in old.architectures if name not in new.architectures]
-            gone |= {f"architecture {name}{where}": "its clients find no packages" for name in lost}
-    return gone
+            notes |= {f"architecture {name}{where}": "its clients find no packages" for name in lost}
+    return notes
 
 
 def require_same_tree(repository: Path, target: Snapshot, settings: RepositorySettings) -> None:

@@ -108,12 +108,12 @@ class SnapshotWriter:
 
     def _load_state(self) -> tuple[placing.PoolFiles, dict[str, IndexTable]]:
         """Return the files of the pool and the tables: from the cache if it is of this state, else from the published tree."""
-        if read := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
-            return placing.PoolFiles(self.cache / "pool"), read
-        read = tables.read_published_tables(self.repo, self.settings, self.store)
+        if cached_tables := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
+            return placing.PoolFiles(self.cache / "pool"), cached_tables
+        cached_tables = tables.read_published_tables(self.repo, self.settings, self.store)
         files = placing.PoolFiles()
-        files.select(read)  # refuses paths outside of the pool: others may have made this tree
-        return files, read
+        files.select(cached_tables)  # refuses paths outside of the pool: others may have made this tree
+        return files, cached_tables
 
     def add(
         self,
@@ -128,10 +128,10 @@ class SnapshotWriter:
         renewed = self.checks_pool and self.files.check(self.repo, self.tables)
         image_versions.list_image_sums(self.repo, self.boot)
         plans, edited = self._plan_packages(new, foreign)
-        added = [package for decided in plans.values() for package in decided.added]
+        added = [package for suite_plan in plans.values() for package in suite_plan.added]
         plan.refuse_shared_paths(added)
-        for place, decided in plans.items():
-            for package in decided.skipped:
+        for place, suite_plan in plans.items():
+            for package in suite_plan.skipped:
                 self.say(f"warning: {_skipped_line(package, place, self.settings)}")
         boot = image_versions.BootImagePlan({})
         for place, own in self.settings.places.items():
@@ -146,8 +146,8 @@ class SnapshotWriter:
                 self._save(self.tables)
             return self._leave_unchanged(self.before)
         self.withdrawn = withdrawn.readmit_files(self.repo, self.withdrawn, added, self.say)
-        changes, gone = self._list_changes(plans, edited)
-        note = ", ".join(filter(None, (note if self.before else "first publish", gone)))
+        changes, retirements = self._list_changes(plans, edited)
+        note = ", ".join(filter(None, (note if self.before else "first publish", retirements)))
         return self._publish(edited, added, boot, changes, note)
 
     def _leave_unchanged(self, public: Snapshot) -> Snapshot:
@@ -182,28 +182,28 @@ class SnapshotWriter:
             self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
             if len(self.settings.places) > 1:
                 plan.refuse_clashes(edited, packages)
-            decided = {
+            suite_plans = {
                 place: plan.plan_packages(
                     self.repo, tables.select_place(edited, place), incoming, self.settings.places[place]
                 )
                 for place, incoming in packages.items()
             }
-            edited = self._edit(decided, edited)
-            for place in decided:
-                plans[place].extend(decided[place])
-            if part is not new and any(planned.changes for planned in decided.values()):
+            edited = self._edit(suite_plans, edited)
+            for place in suite_plans:
+                plans[place].extend(suite_plans[place])
+            if part is not new and any(planned.changes for planned in suite_plans.values()):
                 used = (*self.tables.values(), *edited.values())
                 self.store.prune(chunk.name for table in used for chunk in table.chunks)
             packages.clear()  # else they stay in memory while the next part is read
-            decided.clear()
+            suite_plans.clear()
         return plans, edited
 
     def _check_allowed(self, packages: Sequence[IncomingPackage], foreign: Set[str]) -> None:
         """Raise Error for a package that is withdrawn or not allowed; see plan.check_names() and RepositoryWriter."""
         allowed = (*self.settings.packages, *self.settings.accepted)
-        named = [(package.identity[0], package.incoming[0].origin) for package in packages]
-        plan.check_names((package for package in named if package[1] in foreign), allowed)
-        plan.check_names((package for package in named if package[1] not in foreign), (*allowed, *self.own_names))
+        origins = [(package.identity[0], package.incoming[0].origin) for package in packages]
+        plan.check_names((package for package in origins if package[1] in foreign), allowed)
+        plan.check_names((package for package in origins if package[1] not in foreign), (*allowed, *self.own_names))
         others = (package for package in packages if package.incoming[0].origin in foreign)
         plan.refuse_essential(others, self.settings.accepted)
         for package in packages:
@@ -223,10 +223,10 @@ class SnapshotWriter:
         # Packages of an architecture or component that is no longer configured are in no table.
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
         changes = publish_changes.compare_stanzas(before, tables.stanzas_by_place(edited), self.settings.main_place)
-        gone = retired.describe_changes(self.repo, self.before, self.settings)
-        for name, effect in gone.items():
+        retirements = retired.describe_changes(self.repo, self.before, self.settings)
+        for name, effect in retirements.items():
             self.say(f"{name}: no longer in openssi.toml, so it is retired: {effect}")
-        return changes, ", ".join(f"{name} retired" for name in gone)
+        return changes, ", ".join(f"{name} retired" for name in retirements)
 
     def _needs_renewal(self) -> bool:
         """Return True if half of the validity of the public Release is over, or if `inv pull` has left out a snapshot that it names."""
@@ -237,28 +237,28 @@ class SnapshotWriter:
 
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages of one suite in another one; see RepositoryWriter.promote()."""
-        chosen = promotion.choose_packages(self.repo, self.tables, self.boot, self.settings, names, source, to)
-        self.files.check_stanzas(self.repo, chosen.stanzas)
-        for line in chosen.remarks:
+        choice = promotion.choose_packages(self.repo, self.tables, self.boot, self.settings, names, source, to)
+        self.files.check_stanzas(self.repo, choice.stanzas)
+        for line in choice.remarks:
             self.say(line)
-        return self.add(chosen.packages, chosen.images, f"promoted from {source}")
+        return self.add(choice.packages, choice.images, f"promoted from {source}")
 
     def withdraw(self, name: str, version: str, why: str) -> Snapshot:
         """Take a package out at once; see RepositoryWriter.withdraw()."""
-        chosen = withdrawn.choose_version(self.repo, self.tables, self.withdrawn, name, version)
-        plans = self._plan_removal(self.tables, chosen.published)
+        choice = withdrawn.choose_version(self.repo, self.tables, self.withdrawn, name, version)
+        plans = self._plan_removal(self.tables, choice.published)
         edited = self._edit(plans, self.tables)
-        dropped = (*publish_changes.list_changes(plans, edited, self.settings.main_place).dropped, *chosen.dropped)
+        dropped = (*publish_changes.list_changes(plans, edited, self.settings.main_place).dropped, *choice.dropped)
         old_count = len(self.withdrawn)
         self.withdrawn = withdrawn.record_withdrawal(self.repo, self.withdrawn, dropped, why, self.say)
         paths = sorted({path for entry in self.withdrawn[old_count:] for path in entry.paths})
         if paths and not self.dry_run:
             self.say(f"a CDN or proxy before the target may keep these for a year: purge them there: {' '.join(paths)}")
-        stanzas = (stanza for decided in plans.values() for stanza in decided.dropped)
+        stanzas = (stanza for suite_plan in plans.values() for stanza in suite_plan.dropped)
         if siblings := withdrawn.list_siblings(stanzas, edited):
             self.say(f"still published, from the same source: {', '.join(siblings)}")
-        changes, gone = self._list_changes(plans, edited)
-        note = ", ".join(filter(None, (f"withdrawn: {name} {chosen.version}: {why}", gone)))
+        changes, retirements = self._list_changes(plans, edited)
+        note = ", ".join(filter(None, (f"withdrawn: {name} {choice.version}: {why}", retirements)))
         return self._publish(edited, [], image_versions.BootImagePlan(self.boot), changes, note)
 
     def _plan_removal(
@@ -272,35 +272,38 @@ class SnapshotWriter:
 
     def _leave_out_withdrawn(self, older: Mapping[str, IndexTable]) -> dict[str, IndexTable]:
         """Return the tables of an ``older`` snapshot without the packages that were withdrawn since, and print these."""
-        doomed = withdrawn.find_withdrawn(self.withdrawn, older)
-        for identity, why in doomed.items():
+        withdrawals = withdrawn.find_withdrawn(self.withdrawn, older)
+        for identity, why in withdrawals.items():
             self.say(f"left out: {b' '.join(identity).decode()}, withdrawn: {why}")
-        return self._edit(self._plan_removal(older, doomed.keys()), older)
+        return self._edit(self._plan_removal(older, withdrawals.keys()), older)
 
     def republish(self, target: Snapshot, suite: str = "") -> Snapshot:
         """Republish an older snapshot; see RepositoryWriter.republish()."""
         if not suite:
             retired.require_same_tree(self.repo, target, self.settings)
-        chosen = tuple(
+        suite_choice = tuple(
             configured.prefix
             for configured in self.settings.suites
             if configured.prefix in target.releases and suite in ("", configured.codename)
         )
-        if not chosen:
+        if not suite_choice:
             self.settings.find_suite(suite)
             raise Error(
                 f"snapshot {target.number}: older than the suite {suite}", hint="inv snapshots lists later ones"
             )
         for other in () if suite else self.settings.suites:
-            if other.prefix not in chosen:
+            if other.prefix not in suite_choice:
                 self.say(f"{other.codename} stays as it is: snapshot {target.number} is older than that suite")
-        read = tables.read_published_tables(self.repo / target.directory, self.settings, self.store)
-        edited = {name: read[name] if f"dists/{name}".startswith(chosen) else self.tables[name] for name in self.tables}
+        old_tables = tables.read_published_tables(self.repo / target.directory, self.settings, self.store)
+        edited = {
+            name: old_tables[name] if f"dists/{name}".startswith(suite_choice) else self.tables[name]
+            for name in self.tables
+        }
         edited = self._leave_out_withdrawn(edited)
         old, new = tables.stanzas_by_place(self.tables), tables.stanzas_by_place(edited)
-        listed = snapshots.read_boot_images(self.repo, target)
-        boot = {place: versions for place, versions in self.boot.items() if not place.startswith(chosen)}
-        boot |= {place: versions for place, versions in listed.items() if place.startswith(chosen)}
+        listed_images = snapshots.read_boot_images(self.repo, target)
+        boot = {place: versions for place, versions in self.boot.items() if not place.startswith(suite_choice)}
+        boot |= {place: versions for place, versions in listed_images.items() if place.startswith(suite_choice)}
         assert self.before  # it has snapshots
         if old == new and boot == self.boot:
             return self._leave_unchanged(self.before)
@@ -335,11 +338,11 @@ class SnapshotWriter:
             written = indexes.write_indexes(staging, edited, self.settings, self.store, before)
             digests = {path: index.sha256 for path, index in written.items()}
             snapshot = self._snapshot(digests, changes, edited, boot.listed, note)
-            listed = written | image_versions.list_image_sums(self.repo, boot.listed)
+            listed_files = written | image_versions.list_image_sums(self.repo, boot.listed)
             for suite in self.retired.values():
-                listed |= retired.list_empty_indexes(suite)
+                listed_files |= retired.list_empty_indexes(suite)
             indexes.write_releases(
-                staging, listed, trees, self.settings, self.signer,
+                staging, listed_files, trees, self.settings, self.signer,
                 date=snapshot.date, valid_until=snapshot.valid_until,
                 record=sha256(snapshot_records.format_snapshot(snapshot).encode()).hexdigest(),
             )  # fmt: skip

@@ -105,9 +105,9 @@ def complete_snapshot(repository: Path, staging: Path, snapshot: Snapshot, chang
 
 def discard_snapshot(repository: Path, snapshot: Snapshot) -> None:
     """Remove a snapshot; it is renamed first, so that it is never seen incomplete."""
-    doomed = repository / DIRECTORY / f".old-{snapshot.number}"
-    (repository / snapshot.directory).rename(doomed)
-    shutil.rmtree(doomed)
+    trash = repository / DIRECTORY / f".old-{snapshot.number}"
+    (repository / snapshot.directory).rename(trash)
+    shutil.rmtree(trash)
 
 
 def remove_leftovers(repository: Path) -> None:
@@ -195,13 +195,13 @@ def _sync_directories(directories: set[Path]) -> None:
 
 def read_boot_images(repository: Path, snapshot: Snapshot) -> image_versions.ListedImages:
     """Return the boot images that the Release of ``snapshot`` lists."""
-    listed: image_versions.ListedImages = {}
+    listed_images: image_versions.ListedImages = {}
     for prefix in snapshot.releases:
-        signed = read_own_release(repository / snapshot.directory, prefix)
-        if signed is None:
+        release_text = read_own_release(repository / snapshot.directory, prefix)
+        if release_text is None:
             raise Error(f"{repository / snapshot.directory / prefix}: no InRelease", hint=RESTORE)
-        listed |= image_versions.parse_listed_images(signed, prefix, snapshot.current)
-    return listed
+        listed_images |= image_versions.parse_listed_images(release_text, prefix, snapshot.current)
+    return listed_images
 
 
 def remove_unused_images(repository: Path) -> None:

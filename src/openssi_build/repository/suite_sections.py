@@ -79,7 +79,7 @@ class SuiteSection:
 
     def list_packages(self, names: Sequence[str] = ()) -> list[ListedPackage]:
         """Return those of the packages ``names`` that the suite has, by default all."""
-        listed = []
+        rows = []
         firsts: dict[str, str] = {}  # the first package with these changes: all of a source have the same
         for name in filter(self.packages.__contains__, names or self.packages):
             package = describe_package(name, self.packages[name])
@@ -87,8 +87,8 @@ class SuiteSection:
             text = changelog.parse_entry(item) if item else ""
             same = firsts.setdefault(text, name) if text else name
             first = same == name
-            listed.append(replace(package, changes=text if first else "", same_changes="" if first else same))
-        return listed
+            rows.append(replace(package, changes=text if first else "", same_changes="" if first else same))
+        return rows
 
     def list_sources(self, names: Sequence[str] = ()) -> list[ListedPackage]:
         """Return those of the source packages ``names`` that the suite has, by default all."""
@@ -166,8 +166,8 @@ def describe_package(name: str, stanzas: Iterable[bytes]) -> ListedPackage:
 
 def _describe_file(stanza: bytes) -> PackageFile:
     _, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
-    listed = own_stanzas.stanza_files(stanza)
-    return PackageFile(version, architecture, format_size(sum(size for _, size, _ in listed)), listed[0][0])
+    pool_files = own_stanzas.stanza_files(stanza)
+    return PackageFile(version, architecture, format_size(sum(size for _, size, _ in pool_files)), pool_files[0][0])
 
 
 def sums_path(place: str, version: str) -> str:

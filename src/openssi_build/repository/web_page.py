@@ -115,8 +115,8 @@ def _render_main(
 
 def _render_list(sections: Sequence[SuiteSection], packages: Sequence[str], settings: RepositorySettings) -> str:
     template = open_templates(client_files.TEMPLATES, html=True).get_template("package_list.html.j2")
-    chosen = [(section, section.list_packages(packages), section.list_sources(packages)) for section in sections]
-    return template.render(label=settings.label, first=packages[0], last=packages[-1], page=PAGE, chosen=chosen)
+    section_rows = [(section, section.list_packages(packages), section.list_sources(packages)) for section in sections]
+    return template.render(label=settings.label, first=packages[0], last=packages[-1], page=PAGE, chosen=section_rows)
 
 
 def write_web_page(repo: Path, snapshot: Snapshot, settings: RepositorySettings, signer: ReleaseSigner) -> None:

@@ -69,7 +69,7 @@ def _list_dropped(repository: Path, withdrawn: Sequence[Withdrawal], name: str) 
 
 def _read_source_files(repository: Path, name: str) -> dict[str, dict[str, str]]:
     """Return the files of each version of the source package ``name`` in all snapshots: their SHA256 by path."""
-    listed: dict[str, dict[str, str]] = {}
+    files_by_version: dict[str, dict[str, str]] = {}
     for snapshot in snapshots.read_snapshots(repository):
         for suite in retired.read_suites(repository, snapshot).values():
             items = tables.read_suite_items(
@@ -79,8 +79,8 @@ def _read_source_files(repository: Path, name: str) -> dict[str, dict[str, str]]
                 package, version, _ = own_stanzas.stanza_identity(stanza)
                 if package == name.encode():
                     files = {path: digest for path, _, digest in own_stanzas.stanza_files(stanza)}
-                    listed.setdefault(version.decode(), {}).update(files)
-    return listed
+                    files_by_version.setdefault(version.decode(), {}).update(files)
+    return files_by_version
 
 
 def record_withdrawal(
@@ -101,8 +101,12 @@ def record_withdrawal(
     for identity, entry in new.items():
         if entry.architecture == "source":
             files = _read_source_files(repository, entry.package)
-            gone = {withdrawal.version for withdrawal in (*withdrawn, entry) if withdrawal.package == entry.package}
-            users = {path: version for version, paths in files.items() if version not in gone for path in paths}
+            withdrawn_versions = {
+                withdrawal.version for withdrawal in (*withdrawn, entry) if withdrawal.package == entry.package
+            }
+            users = {
+                path: version for version, paths in files.items() if version not in withdrawn_versions for path in paths
+            }
             public = {(files[version][path], Path(path).name): path for path, version in users.items()}
             new[identity] = entry._replace(paths=tuple(sorted(files[entry.version].keys() - users.keys())))
             _, _, version = entry.version.rpartition(":")
@@ -128,8 +132,8 @@ def readmit_files(
         entry = reasons[path]
         digests = {""}  # of a package: a file name has no epoch, so this is another version
         if package.identity[2] == b"source":
-            listed = _read_source_files(repository, entry.package).values()
-            digests = {files[path] for files in listed if path in files}
+            source_files = _read_source_files(repository, entry.package).values()
+            digests = {files[path] for files in source_files if path in files}
         if digests - {file.note.sha256}:
             raise Error(
                 f"{file.origin}: {path} was withdrawn with other content, which caches may have",
@@ -162,8 +166,8 @@ def list_siblings(dropped: Iterable[bytes], current: Mapping[str, IndexTable]) -
 def remove_withdrawn_files(repository: Path, withdrawn: Sequence[Withdrawal], current: dict[str, IndexTable]) -> None:
     """Remove the files of withdrawn packages, unless a package of the ``current`` tables has the same file."""
     paths = (path for entry in withdrawn for path in entry.paths)
-    if left := {path for path in paths if pool.find_pool_file(repository, path).exists()}:
-        for path in left - placing.PoolFiles().select(current).keys():
+    if remaining_paths := {path for path in paths if pool.find_pool_file(repository, path).exists()}:
+        for path in remaining_paths - placing.PoolFiles().select(current).keys():
             pool.find_pool_file(repository, path).unlink()
 
 

@@ -183,9 +183,9 @@ def remove_published(repo: Path, *, say: Say = _say_nothing) -> None:
     file names one that is missing.
     """
     with files.lock_file(repo / ".lock", waiting=lambda holder: say(f"waiting for {holder}")):
-        doomed = repo / ".old"
-        shutil.rmtree(doomed, ignore_errors=True)
-        doomed.mkdir()
+        trash = repo / ".old"
+        shutil.rmtree(trash, ignore_errors=True)
+        trash.mkdir()
         public = {
             path.name: path
             for path in repo.iterdir()
@@ -193,8 +193,8 @@ def remove_published(repo: Path, *, say: Say = _say_nothing) -> None:
         }
         entry_points = [name for name in ("InRelease", "dists", snapshot_records.DIRECTORY) if name in public]
         for name in dict.fromkeys([*entry_points, *public]):
-            public[name].rename(doomed / name)
-        shutil.rmtree(doomed)
+            public[name].rename(trash / name)
+        shutil.rmtree(trash)
 
 
 def choose_date(settings: RepositorySettings, date: int | None = None) -> int:

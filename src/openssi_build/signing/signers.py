@@ -124,7 +124,7 @@ class GpgSigner:
 
     def check_keys(self, date: int) -> None:
         """Raise Error naming a key of clients that is revoked, or one that cannot sign at ``date``."""
-        chosen = {key.rstrip("!") for key in self._users if key.endswith("!")}
+        exact_keys = {key.rstrip("!") for key in self._users if key.endswith("!")}
         expired = "inv keys rotate --finish" if len(self.fingerprints) > 1 else _STANDBY
         for key in self.client_keys():
             if (
@@ -132,7 +132,7 @@ class GpgSigner:
             ):  # not every client takes notice of that: gpgv's exit status says that its signatures are good
                 raise Error(f"{key.fingerprint}: the key is revoked", hint=_STANDBY)
             if key.fingerprint in self.fingerprints:
-                parts = [part for part in key.parts if part.fingerprint in chosen] or key.parts
+                parts = [part for part in key.parts if part.fingerprint in exact_keys] or key.parts
                 _check_parts(key, parts, date, expired)
 
 

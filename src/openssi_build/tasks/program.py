@@ -97,9 +97,9 @@ def with_flags(argv: Sequence[str], tasks: Mapping[str, Task]) -> list[str]:  # 
             result.append(f"--{task.word}")
             task, after_flag = (task if task.several else None), False
         elif token in tasks:
-            named = tasks[token]
-            task = named if isinstance(named, WordTask) and named.word else None
-            flags = {to_flag(name): argument for argument in named.get_arguments() for name in argument.names}
+            current_task = tasks[token]
+            task = current_task if isinstance(current_task, WordTask) and current_task.word else None
+            flags = {to_flag(name): argument for argument in current_task.get_arguments() for name in argument.names}
             flag, after_flag = None, False
         result.append(token)
     return result

@@ -173,11 +173,11 @@ class Apt:
         records = dict(noted)
         packages: dict[str, DebianPackage] = {}
         for word in words:
-            chosen = self.chosen_versions.get(word)
-            for asked in [f"{word}={chosen}", word] if chosen else [word]:
-                package = records.get(asked) or self._show_candidate(asked)
+            own_version = self.chosen_versions.get(word)
+            for request in [f"{word}={own_version}", word] if own_version else [word]:
+                package = records.get(request) or self._show_candidate(request)
                 if package:
-                    packages[word] = records[asked] = package
+                    packages[word] = records[request] = package
                     break
             else:
                 raise UnknownPackageError(

@@ -61,13 +61,13 @@ def parse_source(stanza: str) -> DebianSource:
     """Return the source package of a stanza of Sources."""
     fields = Deb822(stanza)
     sums = (line.split() for line in fields["checksums-sha256"].splitlines() if line)
-    listed = {name: sha256 for sha256, _, name in sums}
+    digest_by_name = {name: sha256 for sha256, _, name in sums}
     depends = (fields.get(key, "") for key in ("build-depends", "build-depends-arch", "build-depends-indep"))
     return DebianSource(
         name=fields["package"],
         version=fields["version"],
-        dsc=next(name for name in listed if name.endswith(".dsc")),
-        files=listed,
+        dsc=next(name for name in digest_by_name if name.endswith(".dsc")),
+        files=digest_by_name,
         format=fields["format"],
         build_depends=", ".join(field for field in depends if field),
     )

@@ -39,9 +39,11 @@ def find_content_faults(
     that are missing or changed, the first is named. ``digests`` has the hashes of those that were read before, ``signatures`` the
     content of signatures that are to be written, by path.
     """
-    read = (digests or {}).items()
+    known_digests = (digests or {}).items()
     own_paths = {
-        path: size_and_hash[1] for (path, algorithm), size_and_hash in read if size_and_hash and algorithm == "sha256"
+        path: size_and_hash[1]
+        for (path, algorithm), size_and_hash in known_digests
+        if size_and_hash and algorithm == "sha256"
     }
     faults: list[str] = []
     untrusted: list[str] = []
@@ -64,8 +66,8 @@ def find_content_faults(
         ]
         faults += _find_missing_by_hash(contents, settings)
         faults += _find_kernel_faults(target, contents.signed[-1].record)
-        listed = snapshot_records.format_snapshot_list(contents.numbers).encode()
-        if target.read(snapshot_records.LIST) not in (None, listed):
+        snapshot_list = snapshot_records.format_snapshot_list(contents.numbers).encode()
+        if target.read(snapshot_records.LIST) not in (None, snapshot_list):
             faults.append(f"{snapshot_records.LIST}: not the list of the snapshots here: inv build-repo writes it")
         contents.check_files()
     except Error as problem:
@@ -85,7 +87,7 @@ def _find_kernel_faults(target: DirectoryTarget, newest: Snapshot) -> list[str]:
 
 def _find_missing_by_hash(contents: PublishedContents, settings: RepositorySettings) -> list[str]:
     """Return the index files that clients with an older Release request and that are missing; `inv pull` makes them again."""
-    records = [signed.record for signed in contents.signed]
+    records = [signed_snapshot.record for signed_snapshot in contents.signed]
     return [
         f"{path}: gone, but the Release of snapshot {record.number} names it"
         for record in retention.recent_snapshots(records, settings, records[-1].date)

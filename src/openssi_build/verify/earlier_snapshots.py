@@ -24,10 +24,10 @@ def list_published_snapshots(tree: PublishedTree) -> list[int] | None:
     """Return the snapshot numbers of ``tree``, ascending; None if it is read over http and has no list."""
     if isinstance(tree, published_tree.DirectoryTree):
         return snapshots.snapshot_numbers(tree.top)
-    listed = published_tree.read_tree_file(tree, snapshot_records.LIST)
-    if listed is None:
+    snapshot_list = published_tree.read_tree_file(tree, snapshot_records.LIST)
+    if snapshot_list is None:
         return None
-    return sorted(snapshot_records.parse_snapshot_list(listed, f"{tree.name}/{snapshot_records.LIST}"))
+    return sorted(snapshot_records.parse_snapshot_list(snapshot_list, f"{tree.name}/{snapshot_records.LIST}"))
 
 
 def find_snapshot_faults(
@@ -46,7 +46,7 @@ def find_snapshot_faults(
     now = time.time() if now is None else now
     faults: list[str] = []
     withdrawn: set[str] = set()
-    asked: set[tuple[str, str]] = set()  # a file that a newer snapshot names too is reported once
+    checked_files: set[tuple[str, str]] = set()  # a file that a newer snapshot names too is reported once
     for age, number in enumerate(reversed(known)):
         try:
             snapshot = read_published_snapshot(tree, number, keyring)
@@ -54,8 +54,10 @@ def find_snapshot_faults(
                 continue
             faults += _public_faults(tree, snapshot) if age == 0 else ()
             withdrawn = snapshot.withdrawn_paths if age == 0 else withdrawn
-            named = {path: digest for path, digest in _pool_files(tree, snapshot) if age == 0 or path not in withdrawn}
-            requested = named | dict(_image_files(tree, snapshot, keyring))
+            pool_digests = {
+                path: digest for path, digest in _pool_files(tree, snapshot) if age == 0 or path not in withdrawn
+            }
+            requested = pool_digests | dict(_image_files(tree, snapshot, keyring))
         except RevokedKeyError:
             continue  # clients refuse it
         except Error as problem:
@@ -63,10 +65,10 @@ def find_snapshot_faults(
             continue
         if age < _GENERATIONS:
             requested |= {snapshots.by_hash_path(path, digest): digest for path, digest in snapshot.indexes.items()}
-        for path, digest in sorted(requested.items() - asked):
+        for path, digest in sorted(requested.items() - checked_files):
             if wrong := find_file_fault(tree, path, digest, digests):
                 faults.append(f"{path}: {wrong}, but the Release of snapshot {number} names it")
-        asked |= requested.items()
+        checked_files |= requested.items()
     return faults
 
 
@@ -86,8 +88,8 @@ def read_published_snapshot(tree: PublishedTree, number: int, keyring: bytes) ->
     path = f"{directory}/{snapshot_records.RECORD}"
     record = _read_required(tree, path)
     inrelease = f"{directory}/InRelease"
-    signed = open_signed_text(_read_required(tree, inrelease), keyring, inrelease, expired=True)
-    if release.parse_release_fields(signed).get(release.RECORD_FIELD) != sha256(record).hexdigest():
+    signed_release = open_signed_text(_read_required(tree, inrelease), keyring, inrelease, expired=True)
+    if release.parse_release_fields(signed_release).get(release.RECORD_FIELD) != sha256(record).hexdigest():
         raise Error(f"{path}: its hash is not the one that its Release names")
     return snapshot_records.parse_snapshot(record, number, path)
 
@@ -107,9 +109,9 @@ def _read_required(tree: PublishedTree, path: str) -> bytes:
 def _image_files(tree: PublishedTree, snapshot: Snapshot, keyring: bytes) -> Iterator[tuple[str, str]]:
     for prefix in snapshot.releases:
         path = f"{snapshot.directory}/{prefix}InRelease"
-        signed = open_signed_text(_read_required(tree, path), keyring, path, expired=True)
+        signed_release = open_signed_text(_read_required(tree, path), keyring, path, expired=True)
         yield from published_images.list_requested_images(
-            tree, image_versions.parse_listed_images(signed, prefix, snapshot.current)
+            tree, image_versions.parse_listed_images(signed_release, prefix, snapshot.current)
         )
 
 

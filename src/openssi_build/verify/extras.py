@@ -111,10 +111,10 @@ def find_kernel_faults(
             yield f"{path}: gone"
             continue
         try:
-            held = config.parse_toml(records[f"{name}.toml"], qualified_kernels.HeldKernel, path)
+            held_kernel = config.parse_toml(records[f"{name}.toml"], qualified_kernels.HeldKernel, path)
         except Error as problem:
             yield str(problem)
             continue
-        for file, digest in held.files.items():
+        for file, digest in held_kernel.files.items():
             if digests.get(file.replace("%3a", ":")) != digest and digests.get(file) != digest:
                 yield f"{path}: holds {file}, but no index names it with that hash"

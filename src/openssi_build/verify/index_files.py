@@ -123,12 +123,12 @@ class IndexChecker:
         return True
 
     def _hashes(self, where: str, name: str, content: bytes) -> None:
-        for label, listed in self.release.listed.items():
-            if name in listed:
+        for label, listed_files in self.release.listed.items():
+            if name in listed_files:
                 digest = hashlib.new(HASHES[label], content, usedforsecurity=False).hexdigest()
-                if ListedFile(len(content), digest) != listed[name]:
+                if ListedFile(len(content), digest) != listed_files[name]:
                     self.faults.append(
-                        f"{where}: {len(content)} bytes, {label} {digest[:16]}…: {_listed_text(listed[name])}"
+                        f"{where}: {len(content)} bytes, {label} {digest[:16]}…: {_listed_text(listed_files[name])}"
                     )
 
     def _by_hash_path(self, name: str) -> str:
@@ -197,9 +197,9 @@ class IndexChecker:
         for name in sorted(set(texts) - split):
             lacking = alone - _identities([texts[name]])
             if lacking and not reads_all:
-                shown = ", ".join(sorted(lacking)[:3])
+                examples = ", ".join(sorted(lacking)[:3])
                 self.faults.append(
-                    f"{self.prefix}{name}: lacks {shown} of binary-all, which apt does not read: Architectures in "
+                    f"{self.prefix}{name}: lacks {examples} of binary-all, which apt does not read: Architectures in "
                     "Release lacks 'all', or No-Support-for-Architecture-all is set"
                 )
         if self.prefix:

@@ -45,10 +45,10 @@ def find_image_faults(tree: PublishedTree, listed: Iterable[str], keyring: bytes
 
 def _find_signature_faults(text: bytes, signature: bytes, keyring: bytes, name: str) -> list[str]:
     try:
-        signed = open_signed_text(text, keyring, name, signature=signature)
+        signed_sums = open_signed_text(text, keyring, name, signature=signature)
     except Error as problem:
         return [str(problem)]
-    return [f"{name}: {reason}" for reason in signatures.find_sqv_refusals(signed, keyring)]
+    return [f"{name}: {reason}" for reason in signatures.find_sqv_refusals(signed_sums, keyring)]
 
 
 def list_sums_files(tree: PublishedTree, path: str) -> Iterator[tuple[str, str]]:

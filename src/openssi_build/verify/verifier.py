@@ -83,8 +83,8 @@ def check_tree(
         release = _read_signed_release(tree, prefix, keyring, report)
         if release:
             _check_release(tree, prefix, release, further.get(prefix, suite), now, report, first=prefix not in further)
-            listed = (f"{prefix}{name}" for name in release.indexes)
-            report.faults += published_images.find_image_faults(tree, listed, keyring, report.digests)
+            index_paths = (f"{prefix}{name}" for name in release.indexes)
+            report.faults += published_images.find_image_faults(tree, index_paths, keyring, report.digests)
     return report
 
 
@@ -106,19 +106,21 @@ def _read_signed_release(tree: PublishedTree, prefix: str, keyring: bytes, repor
     texts = set()
     for name, (message, signature) in messages.items():
         try:
-            signed = open_signed_text(message, keyring, f"{prefix}{name}", signature=signature)
-            texts.add(re.sub(rb"[ \t]+$", b"", signed.text, flags=re.MULTILINE).rstrip(b"\n"))
-            report.faults += [f"{prefix}{name}: {reason}" for reason in signatures.find_sqv_refusals(signed, keyring)]
+            signed_release = open_signed_text(message, keyring, f"{prefix}{name}", signature=signature)
+            texts.add(re.sub(rb"[ \t]+$", b"", signed_release.text, flags=re.MULTILINE).rstrip(b"\n"))
+            report.faults += [
+                f"{prefix}{name}: {reason}" for reason in signatures.find_sqv_refusals(signed_release, keyring)
+            ]
         except Error as problem:
             report.faults.append(str(problem))
             continue
         try:
-            release = release_rules.parse_release(signed)
+            release = release_rules.parse_release(signed_release)
         except Error as problem:
             report.faults.append(f"{prefix}{name}: {problem}")
             continue
         report.paths |= {f"{prefix}{name}"} | ({f"{prefix}Release"} if signature else set())
-        _record_signers(f"{prefix}{name}", release, signed, report)
+        _record_signers(f"{prefix}{name}", release, signed_release, report)
     if len(texts) > 1:
         report.faults.append(f"{prefix}InRelease and {prefix}Release differ")
     return release
@@ -266,8 +268,10 @@ def _check_extras(
         return
     numbers = earlier_snapshots.list_published_snapshots(tree)
     # A copy by a mirror program has none of these files.
-    listed = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
-    if not (numbers and listed) and any(published_tree.read_tree_file(tree, path) is not None for path in EXTRAS):
+    has_snapshots = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
+    if not (numbers and has_snapshots) and any(
+        published_tree.read_tree_file(tree, path) is not None for path in EXTRAS
+    ):
         report.faults.append(f"{snapshot_records.LIST}: does not list the snapshots, though Release is of one")
     if not numbers:
         return

@@ -114,8 +114,8 @@ def open_target(table: settings.PublishSettings, root: Path) -> Target:
 
 
 def _wrong_address(address: str, expected: str, hint: str = "") -> Error:
-    shown = address if address.isprintable() else ascii(address)
-    return Error(f"{shown}: expected {expected}", hint=hint)
+    printable_address = address if address.isprintable() else ascii(address)
+    return Error(f"{printable_address}: expected {expected}", hint=hint)
 
 
 def _open_ssh_url(table: settings.PublishSettings, root: Path) -> Target:

@@ -91,8 +91,10 @@ def find_members(archive: Archive, where: str) -> tuple[Span, Span]:
 def _check_members(archive: Archive, spans: list[Span], where: str) -> tuple[Span, Span]:
     names = [name for name, _, _ in spans]
     if len(spans) < 3 or names[0] != b"debian-binary" or names[1][:11] != b"control.tar" or names[2][:8] != b"data.tar":
-        shown = b", ".join(names[:4]).decode("ascii", "replace") or "nothing"
-        raise Error(f"{where}: not a Debian package: expected debian-binary, control.tar, data.tar; found {shown}")
+        member_names = b", ".join(names[:4]).decode("ascii", "replace") or "nothing"
+        raise Error(
+            f"{where}: not a Debian package: expected debian-binary, control.tar, data.tar; found {member_names}"
+        )
     _, at, size = spans[0]
     if not _FORMAT.match(archive, at, at + size):
         raise Error(f"{where}: not a Debian package of format 2")
@@ -131,11 +133,11 @@ def _gzip(packed: bytes, size: int) -> _Pieces:
     while True:
         stream = zlib.decompressobj(31)
         while not stream.eof:
-            taken = packed[at : at + _GZIP_INPUT]
-            piece = stream.decompress(taken, _next_size(size, total))
+            input_block = packed[at : at + _GZIP_INPUT]
+            piece = stream.decompress(input_block, _next_size(size, total))
             total += len(piece)
-            at += len(taken) - len(stream.unconsumed_tail) - len(stream.unused_data)
-            if not piece and not taken and not stream.eof:
+            at += len(input_block) - len(stream.unconsumed_tail) - len(stream.unused_data)
+            if not piece and not input_block and not stream.eof:
                 raise ValueError("truncated")
             yield piece
         if packed[at : at + 2] != b"\x1f\x8b":  # of another member; like gzip, ignore other bytes
@@ -318,8 +320,10 @@ def read_control_files(archive: Archive, span: Span, where: str) -> dict[bytes, 
             continue
         # A directory may be a link to the top.
         if kind == b"5" or b"/" in name or name in parsed or (name in _PARSED and kind not in b"0\0"):
-            shown = name.decode("ascii", "replace")
-            raise Error(f"{where}: control.tar: {shown!r}: our limit is one plain file of each name, in no directory")
+            printable_name = name.decode("ascii", "replace")
+            raise Error(
+                f"{where}: control.tar: {printable_name!r}: our limit is one plain file of each name, in no directory"
+            )
         if name in _PARSED:
             parsed[name] = content
     _require_control(parsed.get(b"control", b""), where)

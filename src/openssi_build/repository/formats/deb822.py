@@ -143,8 +143,8 @@ def _lower(name: bytes) -> bytes:
 
 
 def _not_fields(where: str, line: bytes) -> Error:
-    shown = line[:40].decode("utf-8", "replace")
-    return Error(f"{where}: control data: not of the form 'Name: value': {shown!r} (Debian Policy 5.1)")
+    excerpt = line[:40].decode("utf-8", "replace")
+    return Error(f"{where}: control data: not of the form 'Name: value': {excerpt!r} (Debian Policy 5.1)")
 
 
 def _check_utf8(text: bytes, where: str, hint: str) -> None:

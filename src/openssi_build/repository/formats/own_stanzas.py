@@ -56,23 +56,23 @@ def stanza_files(stanza: bytes) -> list[tuple[str, int, str]]:
     Only the last lines are read, which we have written; the fields of the package itself come before them. Raises Error
     when the stanza does not end with such lines, or a path is not one of the pool.
     """
-    listed = []
+    pool_files = []
     if end := _BINARY_END.search(stanza, stanza.rfind(b"\nFilename: ")):
-        listed = [(end[1], end[2], end[3])]
+        pool_files = [(end[1], end[2], end[3])]
     elif end := _SOURCE_END.search(stanza, stanza.rfind(b"\nDirectory: ")):
         lines = (line.split(b" ") for line in end[2].split(b"\n ")[1:])
-        listed = [(end[1] + b"/" + name, size, digest) for digest, size, name in lines]
-    if not listed or not all(_POOL_PATH.fullmatch(path) for path, _, _ in listed):
+        pool_files = [(end[1] + b"/" + name, size, digest) for digest, size, name in lines]
+    if not pool_files or not all(_POOL_PATH.fullmatch(path) for path, _, _ in pool_files):
         name = stanza[:80].partition(b"\n")[0].decode("utf-8", "replace")
         raise Error(f"index of the repository: {name}: expected its files in the pool in the last lines of the stanza")
-    return [(path.decode(), int(size), digest.decode()) for path, size, digest in listed]
+    return [(path.decode(), int(size), digest.decode()) for path, size, digest in pool_files]
 
 
 def list_indexed_files(text: bytes) -> dict[str, str]:
     """Return the SHA256 by path that stanza_files() has for every stanza of ``text``, an index of our own making, by one search."""
-    listed = _BINARY_ENDS.findall(text.decode("latin-1"))
-    if len(listed) == text.count(b"\n\n"):
-        return dict(listed)
+    matches = _BINARY_ENDS.findall(text.decode("latin-1"))
+    if len(matches) == text.count(b"\n\n"):
+        return dict(matches)
     return {path: digest for stanza in text.split(b"\n\n") if stanza for path, _, digest in stanza_files(stanza)}
 
 

@@ -88,6 +88,6 @@ def _find_defect(value: bytes, form: bytes) -> str:
     """Return the part of a relation field that does not fit."""
     for part in value.split(b","):
         if not re.fullmatch(form, part):
-            shown = part.strip()[:60].decode("utf-8", "replace")
-            return f"'{shown}' is not a relation that dpkg and apt can parse"
+            excerpt = part.strip()[:60].decode("utf-8", "replace")
+            return f"'{excerpt}' is not a relation that dpkg and apt can parse"
     return "not a list of relations"

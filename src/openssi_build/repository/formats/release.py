@@ -87,14 +87,14 @@ def parse_release_fields(release: SignedText | OwnText) -> dict[str, str]:
 
 def parse_listed_files(release: SignedText | OwnText) -> dict[str, ListedFile]:
     """Return the files that a Release of ours lists, by path; raises Error if a path is listed twice."""
-    listed: dict[str, ListedFile] = {}
+    listed_files: dict[str, ListedFile] = {}
     for line in release.text.decode("utf-8", "replace").split("\n"):
         match = _LISTED.fullmatch(line)
-        if match and match[3] in listed:
+        if match and match[3] in listed_files:
             raise Error(f"Release lists {match[3]} twice")
         if match:
-            listed[match[3]] = ListedFile(int(match[2]), match[1])
-    return listed
+            listed_files[match[3]] = ListedFile(int(match[2]), match[1])
+    return listed_files
 
 
 def parse_date(text: str) -> int:

@@ -99,19 +99,19 @@ class IndexTable:
     def find(self, keys: Iterable[SortKey]) -> dict[SortKey, list[bytes]]:
         """Return the items of each key, in table order; every chunk is read at most once."""
         items_by_key: dict[SortKey, list[bytes]] = {key: [] for key in keys}
-        for number, touching in sorted(self._keys_by_chunk(items_by_key).items()):
+        for number, chunk_keys in sorted(self._keys_by_chunk(items_by_key).items()):
             items = self._items(self.chunks[number])
-            for key in touching:
+            for key in chunk_keys:
                 items_by_key[key] += items[_find_items(self.form, items, key)]
         return items_by_key
 
     def _keys_by_chunk(self, keys: Iterable[SortKey]) -> dict[int, list[SortKey]]:
         """Return the keys that each chunk holds, or that fall into it, by its number."""
-        touching: dict[int, list[SortKey]] = {}
+        keys_by_chunk: dict[int, list[SortKey]] = {}
         for key in keys if self.chunks else ():
             for number in self._span(key):
-                touching.setdefault(number, []).append(key)
-        return touching
+                keys_by_chunk.setdefault(number, []).append(key)
+        return keys_by_chunk
 
     def edit(self, changes: Mapping[SortKey, list[bytes]]) -> IndexTable:
         """Return the table with the items of each key in ``changes`` replaced by the given ones."""
@@ -123,23 +123,23 @@ class IndexTable:
         return IndexTable(self.form, tuple(self._edited(changes)), self._texts)
 
     def _edited(self, changes: Mapping[SortKey, list[bytes]]) -> Iterator[Chunk]:
-        touching = self._keys_by_chunk(changes)
+        keys_by_chunk = self._keys_by_chunk(changes)
         placed: set[SortKey] = set()
         open_items: list[bytes] = []  # after the last certain cut
         for number, chunk in enumerate(self.chunks):
-            items = self._items(chunk) if open_items or number in touching else []
-            if number in touching:
-                for key in touching[number]:
+            items = self._items(chunk) if open_items or number in keys_by_chunk else []
+            if number in keys_by_chunk:
+                for key in keys_by_chunk[number]:
                     items[_find_items(self.form, items, key)] = [] if key in placed else changes[key]
-                placed.update(touching[number])
+                placed.update(keys_by_chunk[number])
             elif not open_items or not self._continues(open_items, items[0]):
                 if open_items:
                     yield _store_chunk(self.form, open_items, self._texts)
                 open_items = []
                 yield chunk
                 continue
-            *done, open_items = [*cut_chunks([*open_items, *items], self.form.target)] or [[]]
-            yield from (_store_chunk(self.form, chunk_items, self._texts) for chunk_items in done)
+            *full_chunks, open_items = [*cut_chunks([*open_items, *items], self.form.target)] or [[]]
+            yield from (_store_chunk(self.form, chunk_items, self._texts) for chunk_items in full_chunks)
         if open_items:
             yield _store_chunk(self.form, open_items, self._texts)
 

@@ -151,7 +151,7 @@ def load_tables(
     path: Path, directory: Path, settings: RepositorySettings, store: ChunkStore
 ) -> dict[str, IndexTable] | None:
     """Return the tables that save_tables() saved, or None if their texts are not those that the Releases of ``directory`` list."""
-    listed = read_listed_files(directory, settings)
+    listed_files = read_listed_files(directory, settings)
     loaded: dict[str, IndexTable] = {}
     chunks: dict[str, Chunk] = {}
     try:
@@ -160,7 +160,7 @@ def load_tables(
             if loaded.keys() >= set(parts):
                 continue
             form, joined = table_form(parts[0]), tuple(name for part in parts for name in names[part])
-            if store.hash_joined(joined, partial(_load_chunk, form, store, chunks)) != listed[index]:
+            if store.hash_joined(joined, partial(_load_chunk, form, store, chunks)) != listed_files[index]:
                 raise StaleCache(f"{path}: not of {index}")
             store.joined.add(joined)
             loaded |= {part: IndexTable(form, tuple(chunks[name] for name in names[part]), store) for part in parts}
@@ -186,8 +186,12 @@ def read_listed_files(directory: Path, settings: RepositorySettings) -> dict[str
 
 def _read_listed(directory: Path, suite: SuiteSettings) -> dict[str, release.ListedFile]:
     """Return the files that the Release of ``suite`` lists, by path below ``directory``; none if it was never published."""
-    signed = read_own_release(directory, suite.prefix)
-    return {suite.prefix + name: file for name, file in release.parse_listed_files(signed).items()} if signed else {}
+    release_text = read_own_release(directory, suite.prefix)
+    return (
+        {suite.prefix + name: file for name, file in release.parse_listed_files(release_text).items()}
+        if release_text
+        else {}
+    )
 
 
 def _read_plain(directory: Path, path: str, listed: Mapping[str, release.ListedFile]) -> bytes:
@@ -212,11 +216,11 @@ def _read_plain(directory: Path, path: str, listed: Mapping[str, release.ListedF
 
 def read_stanzas(directory: Path, index: str) -> list[bytes]:
     """Return the stanzas of the top-level index ``Packages`` or ``Sources`` of ``directory``, sorted by name, then version."""
-    signed = read_own_release(directory, "")
-    if signed is None:
+    release_text = read_own_release(directory, "")
+    if release_text is None:
         return []
-    listed = release.parse_listed_files(signed)
-    return STANZAS.split(_read_plain(directory, index, listed))
+    listed_files = release.parse_listed_files(release_text)
+    return STANZAS.split(_read_plain(directory, index, listed_files))
 
 
 def read_published_tables(directory: Path, settings: RepositorySettings, store: ChunkStore) -> dict[str, IndexTable]:
@@ -234,13 +238,13 @@ def read_suite_items(
 
     ``select`` chooses tables by their names.
     """
-    listed = _read_listed(directory, suite)
+    listed_files = _read_listed(directory, suite)
     items: dict[str, list[bytes]] = {}
     for path, (table, *more) in suite_layout(suite).items():
-        if not select(table) or path not in listed or (not more and items.get(table)):
+        if not select(table) or path not in listed_files or (not more and items.get(table)):
             continue
         items.setdefault(table, [])
-        for item in table_form(table).split(_read_plain(directory, path, listed)):
+        for item in table_form(table).split(_read_plain(directory, path, listed_files)):
             if not more or own_stanzas.stanza_value(item, b"Architecture") != b"all":
                 items[table].append(item)
     return items
