@@ -114,7 +114,7 @@ def test_a_missing_kernel_is_reported_and_requested_again(
         node.wait(up(NODES[way.card]), TIMEOUT)
 
 
-@pytest.mark.parametrize("loaders", exhaustive_except(["pxelinux", "grub ipxe"], "pxelinux"))  # they wait side by side
+@pytest.mark.parametrize("loaders", exhaustive_except(["ipxe", "grub pxelinux"], "ipxe"))  # they wait side by side
 def test_a_server_that_dies_half_way_is_reported_and_tried_again(
     loaders: str, served: NetbootDirectory, tmp_path: Path
 ) -> None:
