@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -80,6 +81,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return places[tests / "unit"] if item.path.is_relative_to(tests / "unit") else places.get(item.path, len(order))
 
     items.sort(key=place)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collector of garbage away from the modules and tests, and call it less often: it took a tenth of the unit tests."""
+    gc.freeze()
+    gc.set_threshold(50_000)
 
 
 @pytest.fixture(scope="session")

@@ -54,13 +54,19 @@ Picture = dict[str, tuple[str, int, bytes]]
 
 def picture(root: Path) -> Picture:
     """Return everything in the tree: path -> (kind, mode, content or target)."""
-    entries = {}
-    for path in sorted(root.rglob("*")):
-        info = path.lstat()
-        kind = "link" if path.is_symlink() else "directory" if path.is_dir() else "file"
-        content = os.fsencode(path.readlink()) if kind == "link" else path.read_bytes() if kind == "file" else b""
-        entries[str(path.relative_to(root))] = (kind, stat.S_IMODE(info.st_mode) if kind != "link" else 0, content)
-    return entries
+    entries: Picture = {}
+    directories = [""]
+    for directory in directories:  # with pathlib it takes four times as long
+        for entry in os.scandir(f"{root}/{directory}"):
+            name = directory + entry.name
+            if entry.is_symlink():
+                entries[name] = ("link", 0, os.fsencode(Path(entry.path).readlink()))
+            elif entry.is_dir():
+                entries[name] = ("directory", stat.S_IMODE(entry.stat().st_mode), b"")
+                directories.append(f"{name}/")
+            else:
+                entries[name] = ("file", stat.S_IMODE(entry.stat().st_mode), Path(entry.path).read_bytes())
+    return dict(sorted(entries.items()))
 
 
 def bootable(root: Path) -> Path:

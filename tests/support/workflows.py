@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 import re
 from collections.abc import Callable, Mapping
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -21,8 +23,13 @@ Contexts = Mapping[str, str]
 
 def load(path: Path) -> Any:
     """Return the content of a YAML file."""
+    return copy.deepcopy(_parse(path.read_text()))
+
+
+@cache
+def _parse(text: str) -> Any:
     read: Callable[[str], Any] = yaml.safe_load
-    return read(path.read_text())
+    return read(text)
 
 
 def jobs(root: Path, workflow: str) -> dict[str, Any]:

@@ -14,6 +14,7 @@ _SCRIPT = """
 cd "$2"
 say() { :; }
 reboot() { exit; }
+sleep() { command sleep 0.02; }
 load_for_devices() { if [ -e plugged ]; then : >driver; fi; }
 setsid() { : >plugged; until [ -e driver ]; do sleep 0.1; done; echo "$*"; }
 . "$1"

@@ -17,12 +17,6 @@ from openssi.core.errors import Error
 MOTD = Path("/etc/motd")
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
-
-
 @pytest.fixture
 def cluster(tmp_path: Path) -> Path:
     for name in ("node1", "node2", "node12", "nodename-is-no-node"):

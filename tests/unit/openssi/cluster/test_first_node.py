@@ -14,11 +14,6 @@ from openssi.cluster.answers import Answers
 from openssi.core.errors import Error
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-
-
 def test_a_machine_becomes_the_first_node(tmp_path: Path) -> None:
     root = machine_tree.make(tmp_path)
     make_first_node(root)
@@ -73,8 +68,7 @@ def test_a_node_asks_dhcp_for_no_address_of_another(tmp_path: Path) -> None:
     assert "var/lib/dhcp" not in configuration.list_node_directories(root)
 
 
-def test_secrets_are_for_root_alone_and_not_served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.sync", lambda: None)
+def test_secrets_are_for_root_alone_and_not_served(tmp_path: Path) -> None:
     root = machine_tree.bootable(machine_tree.make(tmp_path))
     make_first_node(root)
     nodes.add_node(root, node_requests.NodeRequest(2, "52:54:00:00:00:02", "10.0.0.2", "P", "earth"))
@@ -205,10 +199,7 @@ def test_running_it_again_repairs_damaged_settings(tmp_path: Path) -> None:
         ({"interconnect": "eth1,52:54:00:00:00:01,10.0.0.2/24"}, "card eth1 10.0.0.2: node 2 (earth) has it"),
     ],
 )
-def test_run_again_it_takes_nothing_from_another_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: dict[str, str], complaint: str
-) -> None:
-    monkeypatch.setattr("os.sync", lambda: None)
+def test_run_again_it_takes_nothing_from_another_node(tmp_path: Path, change: dict[str, str], complaint: str) -> None:
     root = machine_tree.bootable(machine_tree.make(tmp_path))
     make_first_node(root)
     nodes.add_node(root, node_requests.NodeRequest(2, "52:54:00:00:00:02", "10.0.0.2", "P", "earth"))

@@ -25,8 +25,6 @@ SSHD = "hostbasedauthentication yes\nignorerhosts no\npermitrootlogin without-pa
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(tmp_path))), EARTH)
     return configuration.load_cluster(tmp_path)

@@ -75,7 +75,6 @@ def test_a_node_that_is_away_stays_trusted_after_a_call_that_died_while_it_remov
 ) -> None:
     monkeypatch.setattr(node_sets, "living_nodes", lambda _: [2])
     monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda *_, **__: [NodeResult(2, UNREACHED, b"")])
-    monkeypatch.setattr("os.sync", lambda: None)
     host_keys.replace_host_keys(tree, lambda _: None)
     away = public_keys(tree)  # which node 2 has read by then
     min((tree / "etc/ssh").glob("ssh_host_trusted-*")).unlink()

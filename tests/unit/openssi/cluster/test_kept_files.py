@@ -102,7 +102,6 @@ def test_files_are_kept_for_the_node_that_booted_first(
 
 
 def test_the_last_node_that_is_left_keeps_nothing_for_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     create_cluster(machine_tree.bootable(machine_tree.make(tmp_path)))
     (tmp_path / membership.MEMBERS).parent.mkdir(parents=True, exist_ok=True)

@@ -30,11 +30,6 @@ def tree(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-
-
 def replace(place: Path, text: str) -> None:
     """Replace ``place`` as hostnamectl and sed -i do."""
     new = place.with_name(".#new")

@@ -23,12 +23,6 @@ from openssi.cluster.node_requests import NodeRequest
 from openssi.core.errors import Error
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
-
-
 def test_a_node_is_added_with_all_that_follows(tmp_path: Path) -> None:
     root = make_cluster(tmp_path)
     lines: list[str] = []

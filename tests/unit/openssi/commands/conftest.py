@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from support import machine_tree
 from support.clusters import EARTH, create_cluster
 
 from openssi.cluster import nodes
+from openssi.core import run
 
 MEMBERS = {
     "members": [
@@ -24,10 +24,7 @@ MEMBERS = {
 def made_cluster(tmp_path_factory: pytest.TempPathFactory) -> Path:
     root = tmp_path_factory.mktemp("cluster") / "root"
     root.mkdir()
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("os.fsync", lambda _: None)
-        patch.setattr("os.sync", lambda: None)
-        nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(root))), EARTH)
+    nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(root))), EARTH)
     (root / "run/ssi").mkdir(parents=True)
     (root / "run/ssi/nodenum").write_text("1\n")
     (root / "run/ssi/members.json").write_text(json.dumps(MEMBERS))
@@ -38,9 +35,7 @@ def made_cluster(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def cluster_tree(made_cluster: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The tree of node 1, the init node, with node 2, earth: both are UP. It is the root of the commands."""
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
     root = tmp_path / "root"
-    shutil.copytree(made_cluster, root, symlinks=True)
+    run.run(["cp", "--archive", made_cluster, root])
     monkeypatch.setenv("OPENSSI_ROOT", str(root))
     return root

@@ -25,8 +25,6 @@ from openssi.netboot import dhcp
 
 @pytest.fixture
 def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(tmp_path))), EARTH)
     return tmp_path

@@ -18,8 +18,6 @@ from openssi.cvip.port_weights import FILE, CvipSettings, PortWeight, read_cvip_
 @pytest.fixture
 def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A cluster of the nodes 1 and 2 with a CVIP."""
-    monkeypatch.setattr("os.fsync", lambda _: None)
-    monkeypatch.setattr("os.sync", lambda: None)
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(tmp_path))), EARTH)
     with (tmp_path / configuration.SETTINGS).open("a") as stream:

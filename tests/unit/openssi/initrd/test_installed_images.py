@@ -30,7 +30,6 @@ def made_tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def top(made_tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A machine whose image is up to date."""
-    monkeypatch.setattr("os.fsync", lambda _: None)
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path / "root"))
     shutil.copytree(made_tree, tmp_path / "root")
     assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0

@@ -29,11 +29,6 @@ ON = derive_network("eth1", "10.1.0.1/24", arguments="console=ttyS0,115200 ssi.o
 NODES = (Row(2, "10.1.0.2", "52:54:00:00:00:02"), Row(3, "10.1.0.3", "52-54-00-00-00-AB", "E"))
 
 
-@pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "sync", lambda: None)
-
-
 @pytest.fixture
 def image(tmp_path: Path) -> KernelImage:
     return make_image(tmp_path, "6.12.9-amd64", b"one")

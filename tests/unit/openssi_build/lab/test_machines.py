@@ -29,7 +29,10 @@ def test_machines_boot_by_one_way_or_by_each_in_turn() -> None:
     assert trial.choose_boot_ways(1, "pxe") == []
 
 
-def test_every_machine_is_of_the_architecture_that_the_cluster_has(tmp_path: Path) -> None:
+def test_every_machine_is_of_the_architecture_that_the_cluster_has(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("openssi.core.qemu.find_accelerator", lambda: "tcg")  # it would start a machine
     firmware = tmp_path / "code.fd"
     firmware.touch()
     own = host_architecture()._replace(qemu="qemu-system-m68k", uefi_code=firmware, uefi_variables=firmware)

@@ -18,6 +18,7 @@ from support.workflows import GITHUB, GITLAB, job_runs, jobs, load, steps
 
 from openssi.core import run
 
+pytestmark = pytest.mark.integration
 RELEASE = ("pull", "build", "rebuild", "sign", "publish")  # the jobs of a tag
 
 
