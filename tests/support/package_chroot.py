@@ -43,7 +43,7 @@ _INSTALLED = (
 # One small Debian for a node's daemons, for programs on it, and for apt's clients.
 _SMALL = (
     "busybox-static", "dnsmasq-base", "dnsmasq-utils", "iproute2", "man-db", "nftables", "procps", "python3",
-    "python3-zstandard", "serf", "shunit2",
+    "python3-tomlkit", "python3-zstandard", "serf", "shunit2",
 )  # fmt: skip
 _UNWANTED = ("openssi-doc", "openssi-etherboot")
 

@@ -17,6 +17,7 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.kernel_choice import KernelSettings
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi.core.toml_edits import keep_comments
 from openssi.netboot import dhcp
 from openssi.netboot.kernel_images import find_kernel_images
 from openssi.netboot.sync import TftpChanges
@@ -29,6 +30,12 @@ def text_difference(path: str, old: str | None, new: str) -> list[str]:
     before = "/dev/null" if old is None else f"/{path}"
     lines = difflib.unified_diff((old or "").splitlines(), new.splitlines(), before, f"/{path}", lineterm="", n=1)
     return [line.encode(errors="replace").decode() for line in lines]
+
+
+def settings_difference(root: Path, path: str, text: str) -> list[str]:
+    """Return the unified diff of the TOML file ``path`` below ``root`` when it gets the values of ``text``."""
+    old = (root / path).read_text(errors="replace") if (root / path).exists() else None
+    return text_difference(path, old, keep_comments(root / path, text))
 
 
 def changes_difference(root: Path, changes: Iterable[Change]) -> list[str]:

@@ -31,6 +31,7 @@ from openssi.cluster.journal import Journal
 from openssi.cluster.node_directories import INTERFACES
 from openssi.core import files, run
 from openssi.core.errors import Error
+from openssi.core.toml_edits import keep_comments
 from openssi.initrd import codecs, cpio, failover_layer, installed_images
 
 CONFIGURATION = installed_images.CONFIGURATION / failover_settings.VARIANT
@@ -141,7 +142,7 @@ def write_configuration(
     changes = [
         *_image_changes(cluster.root, drivers),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
-        FileChange(failover_settings.SETTINGS, settings.text),
+        FileChange(failover_settings.SETTINGS, keep_comments(cluster.root / failover_settings.SETTINGS, settings.text)),
         FileChange(moved_filesystems.LIST, moved_filesystems.format_list(moved)),
         FileChange(_CHRONY.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)),
         FileChange(_CHRONY.format("node"), chrony_node_text(cluster.service_address)),

@@ -16,6 +16,7 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.cluster.journal import Journal
 from openssi.core.errors import Error
+from openssi.core.toml_edits import keep_comments
 from openssi.netboot import dhcp
 
 # Files that differ from node to node: links through the mount that the initrd makes.
@@ -225,7 +226,7 @@ def _settings_files(root: Path, cluster: Cluster, number: int) -> list[Change]:
         *(change for change in defaults if not (root / change.path).exists()),
         *_sssd_rule(root),
         FileChange(configuration.SERF_KEY, secret, mode=0o600),
-        FileChange(configuration.SETTINGS, cluster.settings.text),
+        FileChange(configuration.SETTINGS, keep_comments(cluster.root / configuration.SETTINGS, cluster.settings.text)),
         FileChange(configuration.NAME, f"{cluster.name}\n"),
         FileChange(configuration.INITNODE, f"{number}\n"),
     ]

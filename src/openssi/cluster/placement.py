@@ -13,8 +13,9 @@ from pathlib import Path
 
 from openssi.cluster import fstab
 from openssi.cluster.load_figures import Load
-from openssi.core import config
+from openssi.core import config, files
 from openssi.core.errors import Error, file_error
+from openssi.core.toml_edits import keep_comments
 
 LIST = "cluster/etc/loadlevellist"
 SETTINGS = "cluster/etc/loadlevel.toml"
@@ -46,7 +47,7 @@ class LoadlevelSettings:
 
     @property
     def text(self) -> str:
-        """The file."""
+        """The settings as the text of loadlevel.toml."""
         return (
             "# Load levelling, see loadlevel(8), which writes this file. Every node reads it within two seconds.\n"
             f"on = {'true' if self.on else 'false'}\n"
@@ -60,6 +61,11 @@ def read_loadlevel_settings(root: Path) -> LoadlevelSettings:
     """Return the settings; without a file, levelling is on for every node."""
     path = root / SETTINGS
     return config.read_toml(path, LoadlevelSettings) if path.exists() else LoadlevelSettings()
+
+
+def write_loadlevel_settings(root: Path, settings: LoadlevelSettings) -> None:
+    """Write the file; the caller holds the cluster lock."""
+    files.write_if_changed(root / SETTINGS, keep_comments(root / SETTINGS, settings.text))
 
 
 def read_program_names(path: Path) -> list[str]:

@@ -11,7 +11,6 @@ from pathlib import Path
 from openssi.cluster import configuration, differences, load_figures, node_sets, placement
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
-from openssi.core import files
 from openssi.core.errors import Error
 
 _ACTIONS = {
@@ -55,11 +54,10 @@ def main(argv: Sequence[str]) -> int:
             old = placement.read_loadlevel_settings(root)
             new = change_settings(old, options.action, numbers, everyone, later=options.all)
             if options.dry_run:
-                before = old.text if (root / placement.SETTINGS).exists() else None
-                lines = differences.text_difference(placement.SETTINGS, before, new.text)
+                lines = differences.settings_difference(root, placement.SETTINGS, new.text)
                 print("\n".join(lines or ["nothing changes"]))
                 return 0
-            files.write_if_changed(root / placement.SETTINGS, new.text)
+            placement.write_loadlevel_settings(root, new)
     return _print_state(root, numbers, as_json=options.json)
 
 

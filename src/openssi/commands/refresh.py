@@ -10,6 +10,7 @@ from openssi.cluster import configuration, node_directories, nodes, service_addr
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
+from openssi.core.toml_edits import keep_comments
 
 
 def _parser() -> Parser:
@@ -37,5 +38,6 @@ def follow_card(root: Path) -> None:
     cluster = configuration.load_cluster(root)
     card = service_address.interconnect_card(cluster, service_address.list_addresses(cluster))
     if card and card != cluster.settings.interface:
-        files.write_file(root / configuration.SETTINGS, dataclasses.replace(cluster.settings, interface=card).text)
+        path = root / configuration.SETTINGS
+        files.write_file(path, keep_comments(path, dataclasses.replace(cluster.settings, interface=card).text))
         print(f"the interconnect's card is {card} now, not {cluster.settings.interface}")

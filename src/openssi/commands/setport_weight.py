@@ -42,14 +42,17 @@ def main(argv: Sequence[str]) -> int:
         raise Error("no node is in that set", hint="cluster -v lists the nodes")
     last = options.start_port if options.end_port is None else options.end_port
     if options.start_port == last == port_weights.NFS:
-        raise Error(f"port {last}: NFS is never balanced: its server keeps a state for each client")
+        raise Error(
+            f"port {last}: NFS is never balanced: its server keeps a state for each client",
+            hint="see README.nfs-server",
+        )
     try:
         rule = PortWeight(options.start_port, last, options.weight, tuple(nodes) if some else (), options.by_load)
     except ValueError as problem:
         raise Error(str(problem)) from None
     if options.dry_run:
         before = port_weights.read_cvip_settings(root)
-        lines = differences.text_difference(port_weights.FILE, before.text, before.with_rule(rule).text)
+        lines = differences.settings_difference(root, port_weights.FILE, before.with_rule(rule).text)
         print("\n".join(lines or ["nothing changes"]))
         return 0
     with configuration.lock_cluster(root):

@@ -9,7 +9,7 @@ from openssi.cluster import configuration, differences, node_sets, nodes, placem
 from openssi.cluster.cluster_view import require_down
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
-from openssi.core import files, prompt
+from openssi.core import prompt
 from openssi.core.errors import Error
 from openssi.core.prompt import Console
 from openssi.cvip import port_weights
@@ -61,5 +61,4 @@ def _forget_settings(root: Path, number: int) -> None:
         if (root / port_weights.FILE).exists():
             port_weights.write_cvip_settings(root, port_weights.read_cvip_settings(root).without_node(number))
         if (root / placement.SETTINGS).exists():
-            text = placement.read_loadlevel_settings(root).without_node(number).text
-            files.write_if_changed(root / placement.SETTINGS, text)
+            placement.write_loadlevel_settings(root, placement.read_loadlevel_settings(root).without_node(number))

@@ -82,7 +82,7 @@ def _drain_nodes(root: Path, text: str, *, drained: bool, dry_run: bool) -> int:
     if dry_run:
         before = port_weights.read_cvip_settings(root)
         after = before.with_drained(numbers, drained=drained)
-        print("\n".join(differences.text_difference(port_weights.FILE, before.text, after.text) or ["nothing changes"]))
+        print("\n".join(differences.settings_difference(root, port_weights.FILE, after.text) or ["nothing changes"]))
         return 0
     with configuration.lock_cluster(root):
         settings = port_weights.read_cvip_settings(root)

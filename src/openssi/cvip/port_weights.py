@@ -12,6 +12,7 @@ from pathlib import Path
 
 from openssi.core import config, files
 from openssi.core.listening_sockets import Port
+from openssi.core.toml_edits import keep_comments
 
 FILE = "cluster/etc/cvip.toml"
 NFS = 2049  # has a state for each client on its server: never balanced
@@ -76,12 +77,12 @@ class CvipSettings:
 
         A UDP port from ``first_client_port`` on may be a client's: a rule that begins below does not mean it.
         """
-        port_rules = (
+        matches = (
             first_client_port <= rule.first <= port.number <= rule.last and (not rule.nodes or node in rule.nodes)
             for rule in self.ports
         )
         return self.weight(port.number, node) > 0 and (
-            port.protocol == "tcp" or port.number < first_client_port or any(port_rules)
+            port.protocol == "tcp" or port.number < first_client_port or any(matches)
         )
 
     def with_rule(self, new: PortWeight) -> CvipSettings:
@@ -127,4 +128,4 @@ def read_cvip_settings(root: Path, file: str = FILE) -> CvipSettings:
 
 def write_cvip_settings(root: Path, settings: CvipSettings) -> None:
     """Write the file; the caller holds the cluster lock."""
-    files.write_if_changed(root / FILE, settings.text)
+    files.write_if_changed(root / FILE, keep_comments(root / FILE, settings.text))

@@ -16,6 +16,7 @@ PYTHON_PACKAGES = {
     "jinja2": "python3-jinja2",
     "lz4": "python3-lz4",
     "msgpack": "python3-msgpack",
+    "tomlkit": "python3-tomlkit",
     "zstandard": "python3-zstandard",
 }
 # Imported only where a user asks for it, with an error that names the package.

@@ -82,6 +82,13 @@ def test_a_dry_run_prints_the_rule_and_writes_nothing(
     assert machine_tree.picture(tree) == before
 
 
+def test_the_comments_of_the_administrator_stay(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    own = "# ask Ann\n\n[[ports]]\nfirst = 25  # mail\nlast = 25\nweight = 1\n"
+    (tree / "cluster/etc/cvip.toml").write_text(own)
+    assert run_command("setport_weight", ["--start-port=80"], monkeypatch) == 0
+    assert (tree / "cluster/etc/cvip.toml").read_text() == f"{own}\n[[ports]]\nfirst = 80\nlast = 80\nweight = 1\n"
+
+
 @pytest.mark.parametrize(
     ("line", "status", "problem"),
     [

@@ -1,0 +1,44 @@
+"""New values for a TOML file that an administrator edits too: comments and layout stay."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from pathlib import Path
+
+
+def keep_comments(path: Path, text: str) -> str:
+    """Return the text of the file ``path`` with the values of the TOML ``text``; ``text`` itself if the file is missing or damaged.
+
+    A comment belongs to the table in which it stands, and is removed with that one.
+    """
+    values = tomllib.loads(text)
+    try:
+        old_text = path.read_text(encoding="utf-8")
+        old_values = tomllib.loads(old_text)
+    except (FileNotFoundError, UnicodeDecodeError, tomllib.TOMLDecodeError):
+        return text
+    if old_values == values:
+        return old_text
+    import tomlkit  # 30 ms that only a change pays
+    from tomlkit.items import AoT
+
+    document = tomlkit.parse(old_text.removesuffix("\n") + "\n")
+    for key in old_values.keys() - values.keys():
+        del document[key]
+    for key, item in tomlkit.parse(text).items():
+        old_item = document.get(key)
+        if isinstance(old_item, AoT) and isinstance(item, AoT):
+            document[key] = AoT([next((old for old in old_item if old == table), table) for table in item], parsed=True)
+        elif old_values.get(key) != values[key]:
+            document[key] = values[key] if key in old_values else item
+    new_text = re.sub(r"(?m)^([^#\n].*\n)\[\[", r"\1\n[[", tomlkit.dumps(document))  # a blank line before a new table
+    return new_text if _has_values(new_text, values) else text
+
+
+def _has_values(text: str, values: dict[str, object]) -> bool:
+    """Return True if ``text`` has exactly ``values``: the values count more than the comments."""
+    try:
+        return tomllib.loads(text) == values
+    except tomllib.TOMLDecodeError:
+        return False
