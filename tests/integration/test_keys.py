@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from support.gpg_signer import read_signed_file
-from support.machine_tree import picture
+from support.machine_tree import Picture, picture
 from support.odd_repositories import Keys
 from support.tools import needs
 
@@ -53,6 +53,48 @@ def signing_keys_of(tree: Path) -> tuple[str, ...]:
         (tree / "InRelease").write_bytes(signer.clearsign(RELEASE, int(time.time())))
         (tree / "keyring.gpg").write_bytes(signer.public_keys())
         return signer.fingerprints
+
+
+def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def dry_run(action: str, *, finish: bool = False, output: str = "") -> list[str]:
+        def own_files() -> Picture:  # gpg's agent has sockets and locks in the keyring
+            return picture(tree / "packaging") | {
+                path.name: ("file", 0, path.read_bytes())
+                for path in (
+                    tree / "openssi.toml",
+                    *tree.glob("*.asc"),
+                    *tree.glob("out/keys/*.asc"),
+                    *tree.rglob("*.key"),
+                )
+            }
+
+        lines: list[str] = []
+        before = own_files()
+        keys.manage_keys(replace(read(tree), say=lines.append), action, finish=finish, output=output, dry_run=True)
+        assert own_files() == before
+        return "\n".join(lines).splitlines()
+
+    (tree / "packaging").mkdir()
+    signs, standby = "+ a key of ed25519, expires 3y: signs", "+ a key of ed25519, expires never: standby"
+    assert dry_run("make") == [signs, standby]
+    old = keys.make_signing_key(read(tree))
+    second = Path(read(tree).settings.signing.carry[0]).stem
+    with pytest.raises(Error, match="keys are set already"):
+        dry_run("make")
+    assert dry_run("export", output=f"{tree}/keys.asc") == [f"+ {tree}/keys.asc"]
+    assert dry_run("standby") == [f"~ {second}: revoked", standby]
+    assert dry_run("revoke") == [f"~ {old}: revoked", f"~ {second}: signs", standby]
+    assert dry_run("rotate") == [signs]
+    keys.rotate_keys(read(tree))
+    assert dry_run("rotate", finish=True) == [f"~ {old}: retired"]
+    # The same with the keys in the variable of a CI job.
+    with signers.open_signer(read(tree).settings.signing, tree) as signer:
+        one, both = signer.secret_keys([old]), signer.secret_keys()
+    edit_settings(tree, "signing", {"keys": []})
+    monkeypatch.setenv("OPENSSI_SIGNING_KEY", one.decode())
+    assert dry_run("rotate") == [signs]
+    monkeypatch.setenv("OPENSSI_SIGNING_KEY", both.decode())
+    assert dry_run("rotate", finish=True) == [f"~ {old}: retired"]
 
 
 def test_a_rotation_goes_from_the_old_key_by_both_to_the_new(tree: Path) -> None:

@@ -80,6 +80,10 @@ def error_of(words: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int,
             "{top}/list: no packages in it (expected a .deb, a .dsc, a .changes or a directory of them)",
         ),
         ("withdraw tool --why secret", "{top}/out/repo: nothing is published here (inv build-repo)"),
+        (
+            "promote --from testing --to stable",
+            "inv promote: expected names of packages (inv promote '*' promotes all)",
+        ),
         ("lab --nodes 0", "--nodes 0: expected 1 to 9"),
         ("lab --nodes 10", "--nodes 10: expected 1 to 9"),
         ("lab --boot disk", "--boot disk: expected one of pxe, uefi, etherboot, mixed"),
@@ -122,3 +126,12 @@ def test_wrong_input_is_one_line(checkout: Path, capsys: pytest.CaptureFixture[s
     assert (code, line[: len("error: ")]) == (1, "error: ")
     assert line.removeprefix("error: ").startswith(error.format(top=checkout))
     assert "expected " in line or line.endswith(")"), "no word on what to do"
+
+
+@pytest.mark.parametrize("name", ["docs", "firmware-files", "nics"])
+def test_a_wrong_setting_is_named_before_anything_is_fetched(
+    checkout: Path, capsys: pytest.CaptureFixture[str], name: str
+) -> None:
+    (checkout / "openssi.toml").write_text('[repository]\nsuite = "potato"\n')
+    error = f"error: {checkout}/openssi.toml: repository: key 'suite': 'potato' is not supported (supported: bookworm, trixie)"
+    assert error_of([name], capsys) == (1, error)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from debian.debfile import DebFile
 
+from openssi.cluster.differences import text_difference
 from openssi.core import files
 from openssi.core.run import output, run
 from openssi.kernel.firmware import FILES, SUFFIXES
@@ -19,8 +20,8 @@ _DIRECTORIES = ("usr/lib/firmware/", "lib/firmware/")
 _TIMEOUT = 900
 
 
-def write_firmware_files(project: Project) -> None:
-    """Write the list of the project's release to where mkinitrd reads it."""
+def write_firmware_files(project: Project, *, dry_run: bool = False) -> None:
+    """Write the list of the project's release to where mkinitrd reads it; with ``dry_run`` print the difference instead."""
     table: dict[str, str] = {}
     for path, package in [*_files_of_main(project), *_read_contents(project.apt(component=_COMPONENT))]:
         top = next((top for top in _DIRECTORIES if path.startswith(top)), None)
@@ -30,7 +31,12 @@ def write_firmware_files(project: Project) -> None:
     heading = f"# The firmware files of Debian {project.suite} and their packages. Written by: ./inv firmware-files\n"
     target = project.root / "src" / FILES.relative_to(FILES.parents[2])
     lines = [f"{name} {package}\n" for name, package in sorted(table.items()) if not set(name) & set(" \n")]
-    changed = files.write_if_changed(target, heading + "".join(lines))
+    text = heading + "".join(lines)
+    if dry_run:
+        old = target.read_text() if target.exists() else None
+        project.say("\n".join(text_difference(str(target).lstrip("/"), old, text)) or "nothing changes")
+        return
+    changed = files.write_if_changed(target, text)
     project.say(f"{target.relative_to(project.root)}: {len(lines)} files{'' if changed else ', unchanged'}")
 
 

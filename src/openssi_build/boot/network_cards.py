@@ -85,7 +85,7 @@ def _wrapped(titles: Sequence[str]) -> list[str]:
     return textwrap.wrap(", ".join(titles), 100, break_long_words=False, break_on_hyphens=False)
 
 
-def match_card_ids(card: str, listing: Iterable[str], known: Mapping[str, str], kernel: Modules) -> dict[str, str]:
+def match_card_ids(card: str, listing: Iterable[str], ipxe_table: Mapping[str, str], kernel: Modules) -> dict[str, str]:
     """Return the names by id of the cards that ``card`` selects, an id or part of a name; else those of the lines ``listing``.
 
     Both are in any spelling that openssi.kernel.card_ids knows. Lines about devices that are not network cards are ignored.
@@ -95,11 +95,11 @@ def match_card_ids(card: str, listing: Iterable[str], known: Mapping[str, str], 
         return {
             device.id: device.name
             for device in cards
-            if device.is_network or device.id in known or network_drivers.find_network_drivers(kernel, device.id)
+            if device.is_network or device.id in ipxe_table or network_drivers.find_network_drivers(kernel, device.id)
         }
     if device := find_card_id(card):
         return {device.id: device.name}
-    names = {identifier: "" for identifier, name in known.items() if card.lower() in name.lower()}
+    names = {identifier: "" for identifier, name in ipxe_table.items() if card.lower() in name.lower()}
     for driver in network_drivers.find_network_drivers(kernel, card):
         for identifier in driver.ids:
             bus, _, device_id = identifier.partition(":")
@@ -116,6 +116,12 @@ def print_cards(project: Project, card: str, *, as_json: bool = False) -> None:
         return
     for line in report_lines(find_cards(project, card, listing)):
         project.say(line)
+
+
+def print_drivers(project: Project, pattern: str, kernel: str, *, as_json: bool = False) -> None:
+    """Print the network drivers of kernels/``kernel``.toml that ``pattern`` selects; without it, all."""
+    modules = initrd_images.fetch_kernel_modules(project.with_messages_on_stderr() if as_json else project, kernel)
+    project.say(network_drivers.format_network_drivers(modules, pattern, as_json=as_json))
 
 
 def find_cards(project: Project, card: str, listing: Iterable[str]) -> list[NetworkCard]:
@@ -135,11 +141,11 @@ def find_cards(project: Project, card: str, listing: Iterable[str]) -> list[Netw
 
 
 def describe_cards(
-    names: Mapping[str, str], known: Mapping[str, str], kernel: Modules, included: Collection[str], where: str
+    names: Mapping[str, str], ipxe_table: Mapping[str, str], kernel: Modules, included: Collection[str], where: str
 ) -> list[NetworkCard]:
     """Return the cards ``names`` (by id); raises Error, beginning with ``where``, if none is an Ethernet card.
 
-    ``known`` are the names that iPXE has, ``included`` the modules of the boot image.
+    ``ipxe_table`` are the names that iPXE has, ``included`` the modules of the boot image.
     """
     descriptions, others = [], set[str]()
     for identifier, name in names.items():
@@ -149,7 +155,9 @@ def describe_cards(
             others.update(other)
             continue
         descriptions.append(
-            NetworkCard(identifier, known.get(identifier, ""), modules, not set(included).isdisjoint(modules), name)
+            NetworkCard(
+                identifier, ipxe_table.get(identifier, ""), modules, not set(included).isdisjoint(modules), name
+            )
         )
     if not descriptions:
         raise Error(

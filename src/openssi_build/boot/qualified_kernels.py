@@ -15,6 +15,7 @@ from pathlib import Path
 
 from debian.debian_support import Version
 
+from openssi.cluster.differences import text_difference
 from openssi.core import config, files
 from openssi.core.digests import hash_file
 from openssi.core.errors import Error
@@ -156,9 +157,9 @@ def fetch_kernel(project: Project, name: str = "") -> QualifiedKernel:
 
 
 def hold_newest_kernel(
-    project: Project, name: str, *, version: str | None = None
+    project: Project, name: str, *, version: str | None = None, dry_run: bool = False
 ) -> tuple[HeldKernel | None, HeldKernel]:
-    """Hold the newest kernel of the mirror, or ``version``; return the record before and the record now."""
+    """Hold the newest kernel of the mirror, or ``version``, unless ``dry_run``; return the record before and the record now."""
     description = read_description(project.root, name)
     if description.version and version != description.version:
         raise Error(f"kernels/{name}.toml: version: fixed at {description.version}", hint="change it there")
@@ -166,15 +167,19 @@ def hold_newest_kernel(
     if description.deb is None:
         project.apt(suite=description.suite, architecture=description.architecture).update(max_age=0)
     kernel = _choose(project, name, description, version)
-    _hold(project, name, kernel)
-    _ready(project, name, kernel)
+    if not dry_run:
+        _hold(project, name, kernel)
+        _ready(project, name, kernel)
     return before, kernel
 
 
-def move_kernel(project: Project, name: str, version: str) -> str:
-    """Hold the newest kernel of the mirror, or ``version``; return the report line."""
+def move_kernel(project: Project, name: str, version: str, *, dry_run: bool = False) -> str:
+    """Hold the newest kernel of the mirror, or ``version``; return the report line, with ``dry_run`` the difference of its record."""
     name = name or project.settings.initrd[0].kernel
-    before, now = hold_newest_kernel(project, name, version=version or None)
+    before, now = hold_newest_kernel(project, name, version=version or None, dry_run=dry_run)
+    if dry_run:
+        path = str(record_path(project, name)).lstrip("/")
+        return "\n".join(text_difference(path, before.toml() if before else None, now.toml())) or "nothing changes"
     changed = "unchanged" if before == now else f"before: {before.version}" if before else "the first"
     return f"{name}: {now.package} {now.version} with {now.image} ({changed}); inv build-repo publishes it"
 

@@ -30,6 +30,7 @@ _LATER = "when every client has the new openssi-archive-keyring: inv keys rotate
 _RETIRED = (
     "remove the new entry of [signing] retired when no snapshot and no boot image is signed by the old key any more"
 )
+_SIGNS, _STANDBY = "signs", "standby"
 _COPY_BACK = "copy it back from where you keep it"
 _PUBLISH = (
     "commit openssi.toml and packaging, then build and publish: clients follow with their next update and upgrade"
@@ -63,28 +64,46 @@ def manage_keys(
     finish: bool = False,
     output: str = "",
     secret: bool = False,
+    dry_run: bool = False,
     as_json: bool = False,
 ) -> None:
-    """Carry out ``action`` (list, make, export, rotate, standby or revoke) and print the result; Error names an unknown one."""
+    """Carry out ``action`` (list, make, export, rotate, standby or revoke) and print the result; Error names an unknown one.
+
+    With ``dry_run`` it makes the same checks, and prints the keys that would be added, ended or changed.
+    """
     if as_json and action != "list":
         raise Error(f"inv keys {action}: --json goes with the list alone", hint="inv keys --json")
     if action == "list":
         print_keys(project, as_json=as_json)
+    elif action == "make" and dry_run:
+        _require_no_keys(project.settings.signing)
+        project.say(_list_changes({}, (_SIGNS, _STANDBY), name, expires, algorithm))
     elif action == "make":
         fingerprint = make_signing_key(project, name=name, expires=expires, algorithm=algorithm)
         project.say(f"{fingerprint} signs from now on (openssi.toml); keep a copy: inv keys export --secret")
     elif action == "export":
-        project.say(str(export_keys(project, output, secret=secret)))
+        project.say(f"{'+ ' if dry_run else ''}{export_keys(project, output, secret=secret, dry_run=dry_run)}")
     elif action == "rotate":
-        project.say(rotate_keys(project, finish=finish, name=name, expires=expires, algorithm=algorithm))
+        project.say(
+            rotate_keys(project, finish=finish, name=name, expires=expires, algorithm=algorithm, dry_run=dry_run)
+        )
     elif action == "standby":
-        project.say(replace_standby_key(project, name=name, algorithm=algorithm))
+        project.say(replace_standby_key(project, name=name, algorithm=algorithm, dry_run=dry_run))
     elif action == "revoke":
-        project.say(revoke_keys(project, name=name, algorithm=algorithm))
+        project.say(revoke_keys(project, name=name, algorithm=algorithm, dry_run=dry_run))
     else:
         raise Error(
             f"inv keys {action}: expected list, make, export, rotate, standby or revoke", hint="inv --help keys"
         )
+
+
+def _list_changes(states: Mapping[str, str], uses: Sequence[str], name: str, expires: str, algorithm: str) -> str:
+    """Return the lines of a dry run: the next ``states`` of keys by fingerprint, and a new key for each of ``uses``."""
+    if uses:
+        _check_key(name, expires, algorithm)
+    lines = [f"~ {fingerprint}: {state}" for fingerprint, state in states.items()]
+    lines += [f"+ a key of {algorithm}, expires {expires if use == _SIGNS else 'never'}: {use}" for use in uses]
+    return "\n".join(lines)
 
 
 def print_keys(project: Project, *, as_json: bool = False) -> None:
@@ -114,7 +133,7 @@ def _key_row(key: PublicKey, signer: GpgSigner, refused: Mapping[str, str]) -> d
     signs = key.fingerprint in signer.fingerprints
     expires = gpg.format_day(key.expires) if key.expires else "never"
     verdict = refused.get(key.fingerprint, "accepted") if signs else ""
-    use = "signs" if signs else "standby"
+    use = _SIGNS if signs else _STANDBY
     values = (key.fingerprint, key.user_id, key.algorithm, gpg.format_day(key.created), expires, use, verdict)
     return dict(zip(_COLUMNS, values, strict=True))
 
@@ -125,11 +144,7 @@ def make_signing_key(project: Project, *, name: str = "", expires: str = "3y", a
     ``name`` is their user ID, by default that of the repository. Error when keys are set already: they must be rotated.
     """
     settings = project.settings
-    if settings.signing.keys:
-        raise Error(
-            "openssi.toml: [signing] keys: keys are set already", hint="inv keys rotate adds one and retires the old"
-        )
-    _require_no_variable(settings.signing)
+    _require_no_keys(settings.signing)
     where = settings.signing.home or _HOME
     fingerprint = _generate_key(project, project.root / where.expanduser(), name, expires, algorithm)
     carry = [*settings.signing.carry, _make_standby_key(project, name, algorithm)]
@@ -142,6 +157,14 @@ def make_signing_key(project: Project, *, name: str = "", expires: str = "3y", a
             ]
     edit_settings(project.root, "signing", {"keys": [fingerprint], "home": str(where), "carry": carry, **retired})
     return fingerprint
+
+
+def _require_no_keys(settings: SigningSettings) -> None:
+    if settings.keys:
+        raise Error(
+            "openssi.toml: [signing] keys: keys are set already", hint="inv keys rotate adds one and retires the old"
+        )
+    _require_no_variable(settings)
 
 
 def _require_no_variable(settings: SigningSettings) -> None:
@@ -211,7 +234,7 @@ def _make_directory(path: Path, hint: str, *, mode: int = 0o777) -> None:
         raise Error(f"{path}: {problem.strerror}", hint=hint) from None
 
 
-def export_keys(project: Project, output: str = "", *, secret: bool = False) -> Path:
+def export_keys(project: Project, output: str = "", *, secret: bool = False, dry_run: bool = False) -> Path:
     """Write the public keys that clients need, or with ``secret`` the secret keys that sign, and return the path.
 
     Public keys are armored unless the name ends in .gpg or .pgp. Secret keys keep their passphrase; the file has mode 0600.
@@ -226,6 +249,8 @@ def export_keys(project: Project, output: str = "", *, secret: bool = False) -> 
         raise Error(f"{path.parent}: {reason}", hint="--output is the file to write")
     if path.is_dir():
         raise Error(f"{path}: Is a directory", hint="--output is the file to write")
+    if dry_run:
+        return path
     with signers.open_signer(project.settings.signing, project.root) as signer:
         if secret:
             files.write_file(path, signer.secret_keys(), mode=0o600)
@@ -241,6 +266,7 @@ def rotate_keys(
     name: str = "",
     expires: str = "3y",
     algorithm: str = "ed25519",
+    dry_run: bool = False,
 ) -> str:
     """Begin a rotation (a new key signs in addition to the old one) or ``finish`` it (the newest signs alone); return the next step.
 
@@ -250,7 +276,7 @@ def rotate_keys(
     root, settings = project.root, project.settings
     keys = settings.signing.keys
     if not keys and os.environ.get(settings.signing.key_variable):
-        return _rotate_variable(project, finish, name, expires, algorithm)
+        return _rotate_variable(project, finish, name, expires, algorithm, dry_run)
     if not keys:
         raise Error(
             "inv keys rotate: the development key cannot be rotated", hint="inv keys make makes a key for publishing"
@@ -263,6 +289,8 @@ def rotate_keys(
                 "openssi.toml: [signing] keys: one key signs: no rotation is under way",
                 hint="inv keys rotate begins one",
             )
+        if dry_run:
+            return _list_changes(dict.fromkeys(keys[:-1], "retired"), (), name, expires, algorithm)
         with signers.open_unchecked_signer(settings.signing, root) as signer:
             retired = [*settings.signing.retired, *_export_retired(root, signer, signer.fingerprints[:-1])]
         edit_settings(root, "signing", {"keys": [keys[-1]], "retired": retired})
@@ -274,6 +302,8 @@ def rotate_keys(
         )
     with signers.open_signer(settings.signing, root) as signer:
         user = name or signer.signing_keys()[0].user_id
+    if dry_run:
+        return _list_changes({}, (_SIGNS,), user, expires, algorithm)
     fingerprint = _generate_key(project, home, user, expires, algorithm)
     edit_settings(root, "signing", {"keys": [*keys, fingerprint]})
     return f"{fingerprint} also signs from the next publish on; {_LATER}"
@@ -291,7 +321,7 @@ def _export_retired(root: Path, signer: GpgSigner, fingerprints: Sequence[str]) 
     return [str(path) for path in paths.values()]
 
 
-def _rotate_variable(project: Project, finish: bool, name: str, expires: str, algorithm: str) -> str:
+def _rotate_variable(project: Project, finish: bool, name: str, expires: str, algorithm: str, dry_run: bool) -> str:
     """Rotate the keys of the environment variable; the new value of the variable is written to a file."""
     root, settings = project.root, project.settings
     variable = settings.signing.key_variable
@@ -302,13 +332,18 @@ def _rotate_variable(project: Project, finish: bool, name: str, expires: str, al
         if finish:
             if len(keys) < 2:
                 raise Error(f"${variable}: one key signs: no rotation is under way", hint="inv keys rotate begins one")
-            retired = _export_retired(root, signer, [key.fingerprint for key in keys[:-1]])
+            old_keys = [key.fingerprint for key in keys[:-1]]
+            if dry_run:
+                return _list_changes(dict.fromkeys(old_keys, "retired"), (), name, expires, algorithm)
+            retired = _export_retired(root, signer, old_keys)
             edit_settings(root, "signing", {"retired": [*settings.signing.retired, *retired]})
             files.write_file(path, signer.secret_keys([keys[-1].fingerprint]), mode=0o600)
             return f"{path}: set ${variable} to its content, then remove it; {keys[-1].fingerprint} signs alone from then on; {_RETIRED}"
         if len(keys) > 1:
             raise Error(f"${variable}: {len(keys)} keys sign: a rotation is under way", hint="inv keys rotate --finish")
         signer.check_keys(int(time.time()))
+        if dry_run:
+            return _list_changes({}, (_SIGNS,), name, expires, algorithm)
         with GpgHome() as home:
             passphrase = _passphrase(settings.signing)
             fingerprint = _make_key(project, home, name or keys[0].user_id, expires, algorithm)
@@ -347,14 +382,18 @@ def _find_standby_keys(project: Project) -> dict[str, str]:
     }
 
 
-def replace_standby_key(project: Project, *, name: str = "", algorithm: str = "ed25519") -> str:
+def replace_standby_key(project: Project, *, name: str = "", algorithm: str = "ed25519", dry_run: bool = False) -> str:
     """Make a standby key in place of the present one, which is revoked, and return the next step."""
-    revoked = _revoke(project, list(_find_standby_keys(project)))
+    _check_key(name, "never", algorithm)
+    old_keys = list(_find_standby_keys(project))
+    revoked = _revoke(project, old_keys, dry_run)
+    if dry_run:
+        return _list_changes(dict.fromkeys(old_keys, "revoked"), (_STANDBY,), name, "never", algorithm)
     edit_settings(project.root, "signing", {"carry": [_make_standby_key(project, name, algorithm)], "revoked": revoked})
     return _PUBLISH
 
 
-def revoke_keys(project: Project, *, name: str = "", algorithm: str = "ed25519") -> str:
+def revoke_keys(project: Project, *, name: str = "", algorithm: str = "ed25519", dry_run: bool = False) -> str:
     """Revoke the keys that sign and let the standby key, which clients know already, sign instead; return the next step.
 
     The secret keys that are revoked may be lost. Error, with nothing changed, when the standby key is not there.
@@ -363,7 +402,10 @@ def revoke_keys(project: Project, *, name: str = "", algorithm: str = "ed25519")
     lost = _find_lost_keys(settings, project.root)
     standby, entry = _take_standby_key(project)
     path = _standby_path(project, standby)
-    values: dict[str, object] = {"revoked": _revoke(project, lost)}
+    _check_key(name, "never", algorithm)
+    values: dict[str, object] = {"revoked": _revoke(project, lost, dry_run)}
+    if dry_run:
+        return _list_changes(dict.fromkeys(lost, "revoked") | {standby: _SIGNS}, (_STANDBY,), name, "never", algorithm)
     if settings.keys:
         home = signers.find_keyring_home(settings, project.root)
         _make_directory(home, "set 'home' of [signing] to a directory", mode=0o700)
@@ -415,7 +457,7 @@ def _find_lost_keys(settings: SigningSettings, root: Path) -> Sequence[str]:
         return signers.receive_key_variable(imported, settings)
 
 
-def _revoke(project: Project, fingerprints: Sequence[str]) -> list[str]:
+def _revoke(project: Project, fingerprints: Sequence[str], dry_run: bool) -> list[str]:
     """Write the public keys ``fingerprints`` with their revocations into the tree; return the new value of [signing] revoked.
 
     Error, with nothing written, when a key or its certificate is missing.
@@ -432,6 +474,6 @@ def _revoke(project: Project, fingerprints: Sequence[str]) -> list[str]:
             home.receive((root / public).read_bytes(), str(public))
             home.revoke((root / certificate).read_bytes())
             revoked[public] = home.export([fingerprint])
-    for public, content in revoked.items():
+    for public, content in () if dry_run else revoked.items():
         files.write_file(root / public, content)
     return [*project.settings.signing.revoked, *map(str, revoked)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from openssi_build.project import Project
-from openssi_build.tasks.decorator import task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, task
 
 
 @task()
@@ -102,16 +102,14 @@ def nics(project: Project, card: str = "", json: bool = False) -> None:
 )
 def nic_drivers(project: Project, pattern: str = "", kernel: str = "", json: bool = False) -> None:
     """List the network drivers of a kernel, with ids and firmware."""
-    from openssi.kernel.network_drivers import format_network_drivers
-    from openssi_build.boot import initrd_images
+    from openssi_build.boot import network_cards
 
-    fetching = project.with_messages_on_stderr() if json else project
-    print(format_network_drivers(initrd_images.fetch_kernel_modules(fetching, kernel), pattern, as_json=json))
+    network_cards.print_drivers(project, pattern, kernel, as_json=json)
 
 
-@task()
-def firmware_files(project: Project) -> None:
+@task(help={"dry_run": DRY_RUN_HELP})
+def firmware_files(project: Project, dry_run: bool = False) -> None:
     """Renew the list of firmware files and their Debian packages."""
     from openssi_build.boot.firmware_files import write_firmware_files
 
-    write_firmware_files(project)
+    write_firmware_files(project, dry_run=dry_run)

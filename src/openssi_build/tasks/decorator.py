@@ -16,6 +16,7 @@ from invoke.parser.argument import Argument
 from openssi.core.errors import Error, file_error
 from openssi_build.project import open_project
 
+DRY_RUN_HELP = "print the changes, and make none"
 ROOT = Path(__file__).resolve().parents[3]
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from openssi_build.project import Project
 from openssi_build.settings import ADDRESSES
-from openssi_build.tasks.decorator import task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, task
 
 
 @task(help={"strict": "fail at the first package that cannot be built"})
@@ -54,9 +54,9 @@ def rebuild(project: Project, from_: str, keyring: Path | None = None, only: str
     rebuild_repository(project, from_, keyring=keyring, only=only, as_json=json)
 
 
-@task(help={"name": "of kernels/NAME.toml", "version": "that one instead of the newest"})
-def qualify(project: Project, name: str = "", version: str = "") -> None:
+@task(help={"name": "of kernels/NAME.toml", "version": "that one instead of the newest", "dry_run": DRY_RUN_HELP})
+def qualify(project: Project, name: str = "", version: str = "", dry_run: bool = False) -> None:
     """Move the kernel that is held to the newest of the mirror."""
     from openssi_build.boot import qualified_kernels
 
-    print(qualified_kernels.move_kernel(project, name, version))
+    print(qualified_kernels.move_kernel(project, name, version, dry_run=dry_run))

@@ -6,9 +6,8 @@ from pathlib import Path
 
 from openssi_build.project import Project
 from openssi_build.settings import ADDRESSES
-from openssi_build.tasks.decorator import task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, task
 
-_DRY_RUN = "print the changes, and make none"
 _OLDER = "change a repository that is older than the last published state"
 _EXPIRED = "change a repository whose Release has expired: it may be an old copy"
 _FUTURE = "change a repository whose Release is dated in the future, and date the next one by this clock"
@@ -111,7 +110,7 @@ def snapshots(project: Project, json: bool = False) -> None:
         "older": _OLDER,
         "expired": _EXPIRED,
         "future": _FUTURE,
-        "dry_run": _DRY_RUN,
+        "dry_run": DRY_RUN_HELP,
     },
 )
 def rollback(
@@ -144,7 +143,7 @@ def rollback(
         "older": _OLDER,
         "expired": _EXPIRED,
         "future": _FUTURE,
-        "dry_run": _DRY_RUN,
+        "dry_run": DRY_RUN_HELP,
     },
 )
 def add(
@@ -183,7 +182,7 @@ def add(
         "names": "NAME for the newest version, or NAME=VERSION; '*' stands for any characters",
         "from_": "the suite that has them",
         "to": "the suite that gets them, too",
-        "dry_run": _DRY_RUN,
+        "dry_run": DRY_RUN_HELP,
         "older": _OLDER,
         "expired": _EXPIRED,
         "future": _FUTURE,
@@ -217,7 +216,7 @@ def promote(
         "older": _OLDER,
         "expired": _EXPIRED,
         "future": _FUTURE,
-        "dry_run": _DRY_RUN,
+        "dry_run": DRY_RUN_HELP,
     },
 )
 def withdraw(
@@ -242,7 +241,7 @@ def withdraw(
 @task(
     help={
         "to": f"name of a [[publish]] table, or an address: {ADDRESSES}",
-        "dry_run": _DRY_RUN,
+        "dry_run": DRY_RUN_HELP,
         "rollback": "first make the packages and boot images of this snapshot the public ones again",
         "development_key": "publish, for a trial, a repository signed by the development key of this checkout",
         "older": "publish a repository that does not descend from the last published state",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from openssi_build.project import Project
-from openssi_build.tasks.decorator import task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, task
 
 
 @task(
@@ -16,6 +16,7 @@ from openssi_build.tasks.decorator import task
         "finish": "rotate: let the newest key sign alone",
         "output": "export: the file; binary if it ends in .gpg",
         "secret": "export: the secret keys, for a CI secret",
+        "dry_run": DRY_RUN_HELP,
         "json": "list: as JSON",
     },
 )
@@ -28,6 +29,7 @@ def keys(
     finish: bool = False,
     output: str = "",
     secret: bool = False,
+    dry_run: bool = False,
     json: bool = False,
 ) -> None:
     """List, make, export, rotate or revoke the signing keys."""
@@ -35,5 +37,5 @@ def keys(
 
     manage_keys(
         project, action, name=name, expires=expires, algorithm=algorithm, finish=finish, output=output, secret=secret,
-        as_json=json,
+        dry_run=dry_run, as_json=json,
     )  # fmt: skip

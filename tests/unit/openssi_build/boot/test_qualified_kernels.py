@@ -164,7 +164,10 @@ def test_a_held_kernel_that_is_gone_everywhere_is_an_error_with_the_remedy(
     mirror.versions = ["6.12.3-1"]
     with pytest.raises(Error, match="inv qualify moves to the newest"):
         qualified_kernels.fetch_kernel(Project(tree, tmp_path, Settings()))
+    difference = qualified_kernels.move_kernel(Project(tree, tmp_path, Settings()), "trixie-amd64", "", dry_run=True)
     before, now = qualified_kernels.hold_newest_kernel(Project(tree, tmp_path, Settings()), "trixie-amd64")
+    assert before and before != now  # the dry run has held nothing
+    assert {f'-version = "{before.version}"', f'+version = "{now.version}"'} <= set(difference.splitlines())
     assert before is not None
     assert (before.version, now.version) == ("6.12.2-1", "6.12.3-1")
     assert qualified_kernels.fetch_kernel(Project(tree, tmp_path, Settings())).abi == "6.12.3+deb13-amd64"
