@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -127,16 +128,16 @@ def _given(options: argparse.Namespace) -> Answers:
     )
 
 
-def _ask(root: Path, console: Console, given: Answers, list_cards: Callable[[], list[Interface]]) -> Answers:
-    """Return ``given`` with its gaps filled at the console, in the order of the guide."""
+def _ask(root: Path, console: Console, first_answers: Answers, list_cards: Callable[[], list[Interface]]) -> Answers:
+    """Return ``first_answers`` with its gaps filled at the console, in the order of the guide."""
     before = _before(root)
     number, nic, protocol, cvip, name, failover = (
-        given.node_number,
-        given.interconnect,
-        given.boot_protocol,
-        given.cvip,
-        given.clustername,
-        given.root_failover,
+        first_answers.node_number,
+        first_answers.interconnect,
+        first_answers.boot_protocol,
+        first_answers.cvip,
+        first_answers.clustername,
+        first_answers.root_failover,
     )
     if number is None:
         number = console.ask(
@@ -164,7 +165,7 @@ def _ask(root: Path, console: Console, given: Answers, list_cards: Callable[[], 
             "Root failover (the root is on a disk that other nodes reach too)", default=bool(before.root_failover)
         )
     new_answers = Answers(number, nic, protocol, cvip, name, failover)
-    return answers.merge_answers(before, answers.merge_answers(given, new_answers))
+    return answers.merge_answers(before, answers.merge_answers(first_answers, new_answers))
 
 
 def _inherited_arguments(root: Path) -> str:
@@ -193,9 +194,9 @@ def _before(root: Path) -> Answers:
     )
 
 
-def _resolved(root: Path, given: Answers) -> dict[str, str]:
+def _resolved(root: Path, first_answers: Answers) -> dict[str, str]:
     """Return the address of the clustername by the administrator's lines of /etc/hosts or by DNS; empty when it has none."""
-    name = given.clustername or ""
+    name = first_answers.clustername or ""
     if not re.fullmatch(r"[\w.-]+", name):
         return {}
     path = root / "etc/hosts"
@@ -234,7 +235,10 @@ def _make(root: Path, complete: CheckedAnswers) -> int:
     print(*first_node.firewall_lines(complete.nic.name), sep="\n")
     for line in failed:
         print(f"warning: {line}")
-    print(f"This machine is node {complete.number} of {complete.clustername}. Reboot it; then add nodes: ssi-addnode")
+    when = " when apt has finished" if "DPKG_MAINTSCRIPT_PACKAGE" in os.environ else ""
+    print(
+        f"This machine is node {complete.number} of {complete.clustername}. Reboot it{when}; then add nodes: ssi-addnode"
+    )
     return 0
 
 
