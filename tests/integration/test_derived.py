@@ -30,7 +30,7 @@ ONNODE = """#!/bin/sh
 node=$1; shift
 [ "$node" != 9 ] || { echo "onnode: node 9 is down" >&2; exit 255; }
 [ "$node" != 2 ] || sleep 0.3
-for word; do printf '[%s]' "$word"; done >&2
+printf %s "$(printf '[%s]' "$@")" >&2 # one write: the nodes are asked side by side
 exec "$@"
 """
 TABLE = "# number ip hardware protocol initnode bootdev\n" + "".join(

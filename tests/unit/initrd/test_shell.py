@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.tools import ROOT
+from support.waiting import PATIENCE_S
 
 from openssi.core import run
 
@@ -24,5 +25,5 @@ setsid() { : >plugged; until [ -e driver ]; do sleep 0.1; done; echo "$*"; }
 @pytest.mark.parametrize("function", ["shell", "rescue_shell"])
 def test_a_keyboard_that_appears_late_gets_its_driver(function: str, tmp_path: Path) -> None:
     part = ROOT / "initrd/parts/console.sh"
-    output = run.output(["sh", "-c", _SCRIPT + function, "sh", part, tmp_path], timeout=20)
+    output = run.output(["sh", "-c", _SCRIPT + function, "sh", part, tmp_path], timeout=PATIENCE_S)
     assert output == b"cttyhack sh\n"
