@@ -223,7 +223,7 @@ PUBLIC int execv(const char *path, list argv) { return execute(path, 0, 0, argv,
 PUBLIC int execvp(const char *file, list argv) { return execute(file, 1, 0, argv, environ); }
 PUBLIC int execvpe(const char *file, list argv, list env) { return execute(file, 1, 0, argv, env); }
 
-/* /proc has the name of an open file or directory; what has none any more is not found, and runs here. */
+/* /proc has the name of an open file or directory; a deleted one is not found, and runs here. */
 PUBLIC int execveat(int directory, const char *path, list argv, list env, int flags) {
     char link[32], name[1024] = "";
     const struct opened opened = {directory, path, flags};

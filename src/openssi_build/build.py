@@ -316,8 +316,8 @@ def _forget(directory: Path, used: Path) -> None:
             shutil.rmtree(repo, ignore_errors=True)
 
 
-def _take(build: Build, made: Sequence[Path]) -> str:
-    packages = [path for path in made if path.suffix in prebuilt.PACKAGES]
+def _take(build: Build, built_files: Sequence[Path]) -> str:
+    packages = [path for path in built_files if path.suffix in prebuilt.PACKAGES]
     build.packages.extend(packages)
     return _count(packages)
 

@@ -39,7 +39,7 @@ def make_netboot(
     def make(on: Network) -> NetbootDirectory:
         out = tmp_path_factory.mktemp("netboot")
         with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
-            netboot_images.update_netboot_images(project, signer, out=out, on=on, nodes=list(NODES.values()))
+            netboot_images.update_netboot_images(project, signer, out=out, boot_network=on, nodes=list(NODES.values()))
             keyring = out / "keyring.gpg"
             keyring.write_bytes(signer.public_keys())
         loaders = netboot_images.fetch_loaders(project)

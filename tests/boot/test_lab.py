@@ -53,7 +53,7 @@ def test_ctrl_c_ends_all_that_was_started(tree: Path, command: list[str]) -> Non
 
 def test_what_a_killed_one_leaves_is_seen_and_ended(tree: Path, command: list[str], cache: Path) -> None:
     log = tree / "said"
-    process = run.start(command, log_to=log)
+    process = run.start_program(command, log_to=log)
     try:
         eventually(
             lambda: processes.list_running_machines(watch.trial_directory(tree)) == [1],

@@ -68,11 +68,11 @@ def dnsmasq_again(server: BootServer, node: Machine) -> Iterator[None]:
     """Run the server's dnsmasq once more on the cable of ``node``."""
     argv = ["nsenter", f"--target={node.pid}", "--user", "--net", "--preserve-credentials",
             "dnsmasq", "-d", f"--conf-file={server.directory / 'dnsmasq.conf'}"]  # fmt: skip
-    process = run.start([*run.ENDING, *argv], log_to=server.directory / "again.log")
+    process = run.start_program([*run.ENDING, *argv], log_to=server.directory / "again.log")
     try:
         yield
     finally:
-        run.stop(process)
+        run.stop_program(process)
 
 
 def sent(node: Machine) -> int:

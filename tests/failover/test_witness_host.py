@@ -47,7 +47,7 @@ def test_the_node_that_is_left_takes_the_root_over(project: Project, root: Path,
     with Chroot(package_chroot.machine_base(root, cache)) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, tmp_path, small_members.NODES[:2])
         shutil.copytree(make_keys(debian), tmp_path / "root" / KEYS)
-        witness = run.start(debian.command(["corosync-qnetd", "-f"], network=True), log_to=tmp_path / "witness")
+        witness = run.start_program(debian.command(["corosync-qnetd", "-f"], network=True), log_to=tmp_path / "witness")
         try:
             members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
 
@@ -57,5 +57,5 @@ def test_the_node_that_is_left_takes_the_root_over(project: Project, root: Path,
 
             _, written = lost_server.lose_the_server(members, lose)
         finally:
-            run.stop(witness)
+            run.stop_program(witness)
     lost_server.check_root(disk, written)

@@ -243,7 +243,7 @@ def test_what_a_killed_process_left_is_removed_by_the_next_session(tarball: Path
     sessions, log = tmp_path / "sessions", tmp_path / "log"
     seconds = str(100_000 + os.getpid())  # no other test run sleeps as long
     program = root / "tests/support/programs/chroot_holder.py"
-    child = run.start([sys.executable, program, tarball, sessions, seconds], log_to=log)
+    child = run.start_program([sys.executable, program, tarball, sessions, seconds], log_to=log)
 
     def sleeps() -> bool:
         return f"sleep {seconds}" in run.output(["ps", "-A", "-o", "args"]).decode().splitlines()

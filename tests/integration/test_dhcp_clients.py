@@ -36,12 +36,12 @@ def test_a_machine_is_offered_a_loader_that_it_can_start_or_the_reason_why_there
     server.prepare([])
     program = ROOT / "tests/support/programs/dhcp_discover.py"
     answers = tmp_path / "answers"
-    process = run.start(server.command([sys.executable, program, *OFFERS]), log_to=answers)
+    process = run.start_program(server.command([sys.executable, program, *OFFERS]), log_to=answers)
     try:
         lines = eventually(
             lambda: [text for text in [answers.read_text().splitlines()] if len(text) == len(OFFERS)],
             "an offer to each kind of machine", log=server.log,
         )  # fmt: skip
     finally:
-        run.stop(process)  # with the servers of its group
+        run.stop_program(process)  # with the servers of its group
     assert dict(line.split() for line in lines[0]) == OFFERS

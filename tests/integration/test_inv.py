@@ -51,7 +51,7 @@ def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Pat
     (tmp_path / "out").mkdir()
     with (tmp_path / "out/venv.lock").open("w") as first:
         fcntl.flock(first, fcntl.LOCK_EX)
-        second = run.start([tmp_path / "inv", "--list"], log_to=log)
+        second = run.start_program([tmp_path / "inv", "--list"], log_to=log)
         eventually(lambda: "./inv " in log.read_text(), "a line of the second call", log=log)
         assert log.read_text() == "./inv waits for another ./inv, which is installing\n"
         assert not (tmp_path / "out/venv").exists()

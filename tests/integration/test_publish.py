@@ -380,7 +380,7 @@ def test_two_publishers_at_a_time_lose_no_package(
     with ExitStack() as stack:
         with end.open() as target, target.lock(pytest.fail):
             both = [
-                run.start(
+                run.start_program(
                     [sys.executable, root / "tests/support/programs/one_publisher.py", name, tmp_path, signer.home],
                     env=environment,
                     log_to=log,
@@ -388,7 +388,7 @@ def test_two_publishers_at_a_time_lose_no_package(
                 for name, log in zip(names, logs, strict=True)
             ]
             for process, log in zip(both, logs, strict=True):
-                stack.callback(run.stop, process)
+                stack.callback(run.stop_program, process)
                 # Both are let in at one moment, with the same repository before them.
                 eventually(partial(waits, log), "a publisher that waits", log=log, process=process)
         assert [exit_status(process, log) for process, log in zip(both, logs, strict=True)] == [0, 0]

@@ -50,7 +50,7 @@ def writer(
         site.base / "gpg",
         *words,
     ]
-    return run.start(argv, log_to=log), log
+    return run.start_program(argv, log_to=log), log
 
 
 def wait_for(log: Path, pattern: str, process: Popen[bytes]) -> None:
@@ -69,7 +69,7 @@ def test_a_second_writer_waits_and_prints_who_holds_the_lock(site: SmallReposito
         try:
             wait_for(log, rf"^waiting for \S+ pid {os.getpid()} since ", process)
         except BaseException:
-            run.stop(process)
+            run.stop_program(process)
             raise
         assert not (site.repo / "dists").exists()
     assert exit_status(process, log) == 0, log.read_text()
@@ -82,7 +82,7 @@ def test_writers_side_by_side_lose_nothing(site: SmallRepository, root: Path) ->
         assert [exit_status(*writer) for writer in both] == [0, 0], [log.read_text() for _, log in both]
     finally:
         for process, _ in both:
-            run.stop(process)
+            run.stop_program(process)
     newest = read_newest_snapshot(site.repo)
     assert newest
     assert (newest.number, newest.packages) == (8, 8)

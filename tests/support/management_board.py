@@ -76,7 +76,7 @@ def started_board(debian: Chroot, name: str) -> Iterator[SimulatedBoard]:
     (board.directory / "sim.emu").write_text(_CONTROLLER)
     words = ["-n", "-c", f"{inside}/lan.conf", "-f", f"{inside}/sim.emu", "-s", f"{inside}/state"]
     log = board.directory / "log"
-    process = run.start(debian.command(["ipmi_sim", *words], network=True), log_to=log)
+    process = run.start_program(debian.command(["ipmi_sim", *words], network=True), log_to=log)
     ended = Event()
     servant = Thread(target=board.obey, args=[ended])
     servant.start()
@@ -89,4 +89,4 @@ def started_board(debian: Chroot, name: str) -> Iterator[SimulatedBoard]:
     finally:
         ended.set()
         servant.join()
-        run.stop(process)
+        run.stop_program(process)

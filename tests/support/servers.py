@@ -24,13 +24,13 @@ def listening(command: Callable[[int], Argv], ready: str, log: Path) -> Iterator
     """
     for _ in range(_TRIES):
         port = _free_port()
-        process = run.start(command(port), log_to=log)
+        process = run.start_program(command(port), log_to=log)
         try:
             if eventually(partial(_state, process, ready, log), f"a server on port {port}", log=log) == "listens":
                 yield port
                 return
         finally:
-            run.stop(process)
+            run.stop_program(process)
     raise AssertionError(f"no port can be listened on: {log.read_text(errors='replace')}")
 
 

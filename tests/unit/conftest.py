@@ -20,7 +20,9 @@ def tmp_path(request: pytest.FixtureRequest) -> Iterator[Path]:
     The directory of a failed test stays.
     """
     usable = os.access(_MEMORY, os.W_OK) and not os.statvfs(_MEMORY).f_flag & os.ST_NOEXEC
-    directory = Path(tempfile.mkdtemp(prefix="pytest-", dir=_MEMORY if usable else None)).resolve()
+    directory = Path(
+        tempfile.mkdtemp(prefix=f"{request.function.__name__[:30]}-", dir=_MEMORY if usable else None)
+    ).resolve()
     failures = request.session.testsfailed
     yield directory
     if request.session.testsfailed == failures:

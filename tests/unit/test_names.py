@@ -85,10 +85,19 @@ def test_no_two_public_functions_have_one_name() -> None:
 def test_a_variable_is_a_noun() -> None:
     # Pronouns and participles say nothing of the value.
     vague = {"each", "found", "wanted", "what", "there", "said", "known", "kept", "made", "given"}
-    named = [
-        f"{path.relative_to(ROOT)}:{node.lineno}: {node.id}"
+    variables = [
+        f"{path.relative_to(ROOT)}:{line}: {name}"
         for path in _SOURCES
-        for node in ast.walk(_parse(path))
-        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and node.id in vague
+        for line, name in _variables(path)
+        if name in vague
     ]
-    assert named == []
+    assert variables == []
+
+
+def _variables(path: Path) -> Iterator[tuple[int, str]]:
+    """Yield line and name of each parameter and each assignment of a module."""
+    for node in ast.walk(_parse(path)):
+        if isinstance(node, ast.arg):
+            yield node.lineno, node.arg
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.lineno, node.id

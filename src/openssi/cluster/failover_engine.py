@@ -83,18 +83,18 @@ def parse_witness_vote(report: str) -> bool:
     return re.search(r"^\s*\d+\s+\d+\s+A,V,", report, re.MULTILINE) is not None
 
 
-def choose_server(members: Iterable[EngineMember], able: Collection[int], wanted: int | None = None) -> int:
-    """Return the number of the member that takes the root when the one that serves it gives it away: ``wanted``, or the first that can.
+def choose_server(members: Iterable[EngineMember], able: Collection[int], target: int | None = None) -> int:
+    """Return the number of the member that takes the root when the one that serves it gives it away: ``target``, or the first that can.
 
     ``able``: the nodes that reach the root's disk. Without another one every node would wait for the root: Error.
     """
     ready = [m.number for m in members if m.online and not m.standby and not m.serves and m.number in able]
-    if wanted is None and ready:
+    if target is None and ready:
         return ready[0]
-    if wanted not in ready:
-        who = "no other node" if wanted is None else f"node {wanted}"
+    if target not in ready:
+        who = "no other node" if target is None else f"node {target}"
         raise Error(f"{who} can take the root now: down, on standby, or without the root's disk", hint="ssi-failover")
-    return wanted
+    return target
 
 
 def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) -> str:

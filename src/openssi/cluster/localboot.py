@@ -114,8 +114,8 @@ def read_outdated_kernel(cluster: Cluster, node: Node) -> str:
     if not has_boot_device(cluster, node):
         return ""
     kernel = kernel_choice.read_default_entry(_configuration(cluster, node))
-    own_version = kernel_choice.read_kernel_settings(cluster.root).of(node.number).version
-    return "" if kernel == own_version else kernel
+    chosen_version = kernel_choice.read_kernel_settings(cluster.root).of(node.number).version
+    return "" if kernel == chosen_version else kernel
 
 
 def has_boot_device(cluster: Cluster, node: Node) -> bool:

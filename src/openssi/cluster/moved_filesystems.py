@@ -79,7 +79,7 @@ def _mount_options(entry: FstabEntry) -> list[str]:
 
 
 def mount_moved(cluster: Cluster) -> None:
-    """Let the node that serves the root mount and export what LIST has now."""
+    """Let the node that serves the root mount and export the filesystems that are in LIST now."""
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 
 

@@ -32,7 +32,7 @@ class ListedNode:
 
 def read_node_list(path: Path) -> list[ListedNode]:
     """Return the nodes in the file ``path``; Error names the line that has no MAC or too many columns."""
-    requests = []
+    listed_nodes = []
     for line_number, line in enumerate(path.read_text(errors="replace").splitlines(), 1):
         words = ["" if word == "-" else word for word in line.partition("#")[0].split()]
         if not words:
@@ -43,10 +43,10 @@ def read_node_list(path: Path) -> list[ListedNode]:
                 f"{where}: expected number, MAC, address, name", hint="- stands for a default; only the MAC is needed"
             )
         number, mac, ip, name = [*words, "", ""][:_COLUMNS]
-        requests.append(ListedNode(where, mac, number, ip, name))
-    if not requests:
+        listed_nodes.append(ListedNode(where, mac, number, ip, name))
+    if not listed_nodes:
         raise Error(f"{path}: no node", hint="one a line: number, MAC, address, name")
-    return requests
+    return listed_nodes
 
 
 def list_waiting_nodes(cluster: Cluster) -> list[ListedNode]:

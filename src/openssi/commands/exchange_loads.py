@@ -54,7 +54,7 @@ def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds
             _receive(datagrams, last_loads)
 
 
-def _receive(datagrams: NodeDatagrams, known: dict[int, load_figures.Load]) -> None:
+def _receive(datagrams: NodeDatagrams, last_loads: dict[int, load_figures.Load]) -> None:
     """Receive one datagram; ignore it unless it is the load of the node that sent it."""
     if (received := datagrams.receive()) is None:
         return
@@ -64,4 +64,4 @@ def _receive(datagrams: NodeDatagrams, known: dict[int, load_figures.Load]) -> N
     except ValueError:
         return
     if load.number == sender:
-        known[sender] = load
+        last_loads[sender] = load

@@ -58,8 +58,10 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
     if options.all_waiting or options.list:
         if options.node_number is not None or options.mac or options.ip or options.nodename or options.failover:
             parser.error("--from and --all-waiting: of the answers expected --boot-protocol alone")
-        requests = node_lists.read_node_list(options.list) if options.list else node_lists.list_waiting_nodes(cluster)
-        return _add_listed(cluster, requests, options)
+        listed_nodes = (
+            node_lists.read_node_list(options.list) if options.list else node_lists.list_waiting_nodes(cluster)
+        )
+        return _add_listed(cluster, listed_nodes, options)
     if prompt.at_console() and not options.yes and not options.dry_run:
         request = _ask(cluster, Console(), options)
         if request is None:

@@ -31,8 +31,8 @@ def main(argv: Sequence[str]) -> int:
     with configuration.lock_cluster(root):
         agent_key.replace_agent_key(root)
         print("the membership has a new key")
-        outcome = host_keys.replace_host_keys(root, lambda line: print(line, file=sys.stderr))
-    if not outcome:
+        all_reached = host_keys.replace_host_keys(root, lambda line: print(line, file=sys.stderr))
+    if not all_reached:
         print("ssi-rotate-keys: call it again when these nodes are up or off", file=sys.stderr)
     print("sshd has new host keys; whoever connects from outside is asked about them:")
     for path in public:
@@ -40,4 +40,4 @@ def main(argv: Sequence[str]) -> int:
     if down := node_sets.find_nodes(cluster, "@down"):
         nodes = remote_commands.format_ranges(down)
         print(f"down: {nodes} (restart any of them that runs all the same: it has the old keys)", file=sys.stderr)
-    return 0 if outcome else 1
+    return 0 if all_reached else 1

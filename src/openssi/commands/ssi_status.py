@@ -164,15 +164,15 @@ def _other_kernels(root: Path, view: ClusterView) -> list[str]:
     settings = kernel_choice.read_kernel_settings(root)
     others: dict[tuple[str, str, str], list[int]] = {}
     for node in view.cluster.nodes:
-        load, own_version = view.loads.get(node.number), settings.of(node.number).version
-        if load and own_version not in ("", load.kernel) and view.roles.get(node.number) != "init":
+        load, chosen_version = view.loads.get(node.number), settings.of(node.number).version
+        if load and chosen_version not in ("", load.kernel) and view.roles.get(node.number) != "init":
             # Its boot device would start the old kernel again.
             first = "ssi-ksync, then " if localboot.read_outdated_kernel(view.cluster, node) else ""
-            others.setdefault((load.kernel, own_version, first), []).append(node.number)
+            others.setdefault((load.kernel, chosen_version, first), []).append(node.number)
     return [
-        f"node {format_ranges(numbers)} runs Linux {kernel}, chosen is {own_version}: "
+        f"node {format_ranges(numbers)} runs Linux {kernel}, chosen is {chosen_version}: "
         f"{first}ssi-shutdown --rolling -w {format_ranges(numbers)}"
-        for (kernel, own_version, first), numbers in others.items()
+        for (kernel, chosen_version, first), numbers in others.items()
     ]
 
 

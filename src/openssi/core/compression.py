@@ -55,12 +55,12 @@ def decompress_stream(content: bytes, codec: str, where: str, at: int = 0, *, li
     view = memoryview(content)[at:]
     try:
         decompressor, piece = _DECOMPRESSORS[codec](view, limit)
-        parts, size, input_size = [], 0, 0
+        parts, size, input_offset = [], 0, 0
         while not decompressor.eof:
-            if input_size >= len(view):
+            if input_offset >= len(view):
                 raise EOFError("it ends early")
-            part = decompressor.decompress(view[input_size : input_size + piece], limit - size + 1)
-            input_size += piece
+            part = decompressor.decompress(view[input_offset : input_offset + piece], limit - size + 1)
+            input_offset += piece
             size += len(part)
             if size > limit:
                 raise _too_large(limit)
@@ -68,7 +68,7 @@ def decompress_stream(content: bytes, codec: str, where: str, at: int = 0, *, li
     except _stream_errors() as problem:
         place = f" at byte {at}" if at else ""
         raise Error(f"{where}: broken {codec} stream{place}: {problem}") from None
-    return b"".join(parts), at + min(input_size, len(view)) - len(decompressor.unused_data)
+    return b"".join(parts), at + min(input_offset, len(view)) - len(decompressor.unused_data)
 
 
 def _stream_errors() -> tuple[type[Exception], ...]:

@@ -1,7 +1,7 @@
 """Every fact that belongs to one architecture or one Debian release: a row each.
 
-Another architecture or release is another row here, a file in kernels/ and nothing else; openssi.toml accepts only names that
-have a row.
+Another architecture or release is another row here, and data files: see docs/dev. Packages and images are built for the suite of
+[repository] in openssi.toml and its first architecture: these must have a row. Further ones only hold packages, and need none.
 """
 
 import os

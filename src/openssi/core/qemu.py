@@ -172,7 +172,7 @@ class Machine:
         words = [f"socket,id=console,fd={fds[0]}", f"socket,id=monitor,fd={fds[1]}"]
         try:
             argv = [*run.ENDING, *self._argv, *_console(*words)]
-            self._process = run.start(argv, log_to=self._errors, pass_fds=fds)
+            self._process = run.start_program(argv, log_to=self._errors, pass_fds=fds)
         finally:
             for _, theirs in pairs:
                 theirs.close()
@@ -202,7 +202,7 @@ class Machine:
             f"socket,id=console,path={self.console_socket},server=on,wait=off,logfile={self.log},logappend=on",
             f"socket,id=monitor,path={self.monitor_socket},server=on,wait=off",
         ]
-        self._process = run.start([*self._argv, *_console(*words)], log_to=self._errors)
+        self._process = run.start_program([*self._argv, *_console(*words)], log_to=self._errors)
         end = time.monotonic() + _START_S
         while not (_is_listening(self.console_socket) and _is_listening(self.monitor_socket)):
             if self._process.poll() is not None or time.monotonic() > end:

@@ -149,7 +149,7 @@ def run_status(
     return process.returncode, out, err
 
 
-def start(
+def start_program(
     argv: Argv,
     *,
     cwd: Path | None = None,
@@ -158,7 +158,7 @@ def start(
     pass_fds: Sequence[int] = (),
     stdin: int | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start ``argv`` in a session of its own and return the process; the caller ends it with stop().
+    """Start ``argv`` in a session of its own and return the process; the caller ends it with stop_program().
 
     Both output streams go to the file ``log_to``, which is truncated, or to /dev/null; stdin is the descriptor ``stdin`` or
     /dev/null.
@@ -184,7 +184,7 @@ def run_interactive(argv: Argv, *, cwd: Path | None = None) -> int:
 
 
 def has_ended(process: Process, *, within: float) -> bool:
-    """Wait up to ``within`` seconds for a process that start() returned; return True when it has ended."""
+    """Wait up to ``within`` seconds for a process that start_program() returned; return True when it has ended."""
     try:
         process.wait(timeout=within)
     except subprocess.TimeoutExpired:
@@ -192,8 +192,8 @@ def has_ended(process: Process, *, within: float) -> bool:
     return True
 
 
-def stop(process: Process, *, grace: float = 5.0) -> None:
-    """End a process of start() and its process group: SIGTERM, then SIGKILL after ``grace`` seconds."""
+def stop_program(process: Process, *, grace: float = 5.0) -> None:
+    """End a process of start_program() and its process group: SIGTERM, then SIGKILL after ``grace`` seconds."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         if process.poll() is not None:
             return
@@ -257,10 +257,10 @@ def _wait(
     try:
         out, err = process.communicate(input, timeout)
     except subprocess.TimeoutExpired:
-        stop(process)
+        stop_program(process)
         raise Error(f"{Path(argv[0]).name}: not finished after {timeout:g} s: {format_command(argv)}") from None
     except BaseException:
-        stop(process)
+        stop_program(process)
         raise
     return out or b"", err or b""
 

@@ -55,7 +55,7 @@ class FollowedFile(Generic[_Content]):
         return status.st_ino, status.st_mtime_ns, status.st_size
 
     def read_again(self) -> None:
-        """Read the content again; say what is wrong with it when that is news."""
+        """Read the content again; print an error in it once."""
         self._seen = self._identify()
         try:
             self.content = self._read()
@@ -178,23 +178,23 @@ class CvipNode:
         self._full_look_due = now + _FULL_LOOK_S
         states = {number: member.state for number, member in self._members.content.items()}
         reports = self._reports.recent_reports()
-        living_members = {
+        living_reports = {
             node.number: reports[node.number]
             for node in cluster.nodes
             if node.number in reports and states.get(node.number) != membership.DOWN
         }
         leaving = [
-            number for number in living_members if states.get(number) in (membership.SHUTDOWN, membership.GOINGDOWN)
+            number for number in living_reports if states.get(number) in (membership.SHUTDOWN, membership.GOINGDOWN)
         ]
         silent = [node.number for node in cluster.nodes if node.ip in self._silent]
         settings = self._settings.content
         loads = load_figures.read_loads(self._root) if any(rule.by_load for rule in settings.ports) else {}
-        served = cvip_state.plan_pools(settings, living_members, leaving, silent, loads)
+        served = cvip_state.plan_pools(settings, living_reports, leaving, silent, loads)
         present = cvip_state.CvipState(self._address, self._director, served)
         if present != self._state:
             files.write_file(self._root / cvip_state.FILE, cvip_state.format_state(present), durable=False)
             self._state = present
-        ready = self._director != self._number or self._has_heard_all(states, living_members)
+        ready = self._director != self._number or self._has_heard_all(states, living_reports)
         if ready and now >= self._director_due:
             try:
                 self._direct(cluster, present, [number for number, word in states.items() if word == membership.DOWN])

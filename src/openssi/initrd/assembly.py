@@ -202,7 +202,7 @@ def _compressed(inputs: InitrdInputs, archive: bytes) -> bytes:
     level = codecs.LEVELS[inputs.codec] if inputs.codec in codecs.LEVELS and inputs.level is None else inputs.level
     if inputs.cache is None or inputs.codec == "none":
         return codecs.compress_archive(archive, inputs.codec, level)
-    # A short name will do: what is kept must unpack to this archive. hashlib takes a tenth of a run to import.
+    # A short name will do: the cached file must unpack to this archive. hashlib takes a tenth of a run to import.
     path = inputs.cache / f"{zlib.adler32(archive):08x}{len(archive):08x}-{inputs.codec}-{level}"
     # After a power cut a new file may be empty, and what is in it ends up in a boot image that is signed.
     with contextlib.suppress(OSError):

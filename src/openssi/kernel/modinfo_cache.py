@@ -44,7 +44,7 @@ class ModinfoCache:
         return self._by_name[name].get(field, [])
 
     def save(self) -> None:
-        """Write what was read since the start."""
+        """Write the cache file if a module was read that it did not have."""
         if self._file is not None and self._changed:
             content = json.dumps(self._known, sort_keys=True).encode()
             files.write_cache_file(self._file, _hash(content) + b"\n" + content)

@@ -47,7 +47,7 @@ class DhcpLease:
 
 
 def dnsmasq_config(
-    on: Network,
+    boot_network: Network,
     places: DnsmasqPaths | None = None,
     *,
     bios: str = "",
@@ -63,10 +63,10 @@ def dnsmasq_config(
     lines = [
         "# Written by OpenSSI; changes are lost. Nothing but DHCP, TFTP and router advertisement, on the interconnect only.",
         "port=0",
-        f"interface={on.interface}",
+        f"interface={boot_network.interface}",
         "except-interface=lo",
         "bind-dynamic",
-        f"dhcp-range={on.first},{on.last},{on.subnet.netmask},10m",
+        f"dhcp-range={boot_network.first},{boot_network.last},{boot_network.subnet.netmask},10m",
         "dhcp-authoritative",
         # ROM, loader and initrd of one machine send different client ids: one lease for each card, not for each program.
         "dhcp-ignore-clid",
@@ -85,17 +85,17 @@ def dnsmasq_config(
         "# iPXE waits 13 s for a router advertisement that never comes. Lifetime 0: a prefix, but no default route.",
         "enable-ra",
         "quiet-ra",
-        f"dhcp-range={on.ula.removesuffix('1')},ra-only",
-        f"ra-param={on.interface},0,0",
+        f"dhcp-range={boot_network.ula.removesuffix('1')},ra-only",
+        f"ra-param={boot_network.interface},0,0",
         "",
         "# The kind of client: option 175 means iPXE, option 93 is the architecture (RFC 4578 and IANA's list).",
         "dhcp-match=set:ipxe,175",
-        *_selection(on, platform, bios or platform.bios, ipxe),
+        *_selection(boot_network, platform, bios or platform.bios, ipxe),
     ]
     return "\n".join(lines) + "\n"
 
 
-def _selection(on: Network, platform: Architecture, bios: str, ipxe: bool) -> list[str]:
+def _selection(boot_network: Network, platform: Architecture, bios: str, ipxe: bool) -> list[str]:
     lines = [f"dhcp-match=set:{client.tag},option:client-arch,{client.number}" for client in platform.clients]
     others = ",".join(dict.fromkeys(f"tag:!{client.tag}" for client in platform.clients))
     lines += [
@@ -109,12 +109,12 @@ def _selection(on: Network, platform: Architecture, bios: str, ipxe: bool) -> li
         # By TFTP, which is always available; the script itself fetches the kernel by HTTP where that works.
         lines.append(f"dhcp-boot=tag:ipxe,tag:!foreign,{IPXE_SCRIPT}")
     for client in platform.clients:
-        if client.http and not on.http:
+        if client.http and not boot_network.http:
             continue
         if client.http:
             # A UEFI HTTP client accepts an offer only if it repeats the client's vendor class.
             lines.append(f"dhcp-option-force=tag:{client.tag},60,HTTPClient")
-            lines.append(f"dhcp-boot=tag:{client.tag},http://{on.http_server}/{client.loader}")
+            lines.append(f"dhcp-boot=tag:{client.tag},http://{boot_network.http_server}/{client.loader}")
         elif client.etherboot:
             lines.append(f"dhcp-boot=tag:{client.tag},tag:etherboot,{plain}{client.etherboot}")
             lines.append(f"dhcp-boot=tag:{client.tag},tag:!etherboot,{plain}{client.loader}")
@@ -123,16 +123,16 @@ def _selection(on: Network, platform: Architecture, bios: str, ipxe: bool) -> li
             lines.append(f"dhcp-boot=tag:{client.tag},{plain}{loader}")
             if loader and loader == platform.bios_http:
                 # The path prefix of RFC 5071: everything after the loader is fetched by HTTP.
-                lines.append(f"dhcp-option-force=tag:{client.tag},210,http://{on.http_server}/")
+                lines.append(f"dhcp-option-force=tag:{client.tag},210,http://{boot_network.http_server}/")
     # A ROM that sends no architecture is an old BIOS one.
     if bios:
         lines.append(f"dhcp-boot={plain}tag:!arch,{bios}")
     return list(dict.fromkeys(lines))
 
 
-def boot_server_environment(on: Network) -> str:
+def boot_server_environment(boot_network: Network) -> str:
     """Return the environment file of the boot server's units, as shell assignments."""
-    return f"INTERFACE={on.interface}\nHTTP={on.http_server}\nULA={on.ula}\n"
+    return f"INTERFACE={boot_network.interface}\nHTTP={boot_network.http_server}\nULA={boot_network.ula}\n"
 
 
 def dhcp_host_line(node: NetbootNode) -> str:
@@ -183,14 +183,16 @@ def find_waiting_machines(root: Path, nodes: Iterable[NetbootNode]) -> list[Dhcp
     return [lease for lease in read_leases(root / LEASES) if lease.mac not in node_macs]
 
 
-def find_stale_leases(leases: Iterable[DhcpLease], nodes: Iterable[NetbootNode], on: Network) -> list[DhcpLease]:
+def find_stale_leases(
+    leases: Iterable[DhcpLease], nodes: Iterable[NetbootNode], boot_network: Network
+) -> list[DhcpLease]:
     """Return the leases that contradict the table: of a node's card or address, but not both, or outside the pool.
 
     While dnsmasq keeps such a lease, the node that should have the address gets one of the pool, which no other node expects.
     """
     addresses = {mac: node.ip for node in nodes for mac in parse_macs(node.mac).split(",")}
     used_addresses = set(addresses.values())
-    first, last = IPv4Address(on.first), IPv4Address(on.last)
+    first, last = IPv4Address(boot_network.first), IPv4Address(boot_network.last)
     stale = []
     for lease in leases:
         if lease.mac in addresses:

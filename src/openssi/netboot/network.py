@@ -119,8 +119,8 @@ def _pool(card: ipaddress.IPv4Interface) -> tuple[ipaddress.IPv4Address, ipaddre
     return ipaddress.IPv4Address(low), ipaddress.IPv4Address(high)
 
 
-def node_kernel_arguments(node: NetbootNode, on: Network) -> str:
+def node_kernel_arguments(node: NetbootNode, boot_network: Network) -> str:
     """Return the kernel parameters that identify the node to the initrd."""
     parse_ipv4(node.ip)
-    words = [f"ssi.node={node.number}", f"ssi.ip={node.ip}/{on.prefix}", f"ssi.server={on.service}"]
+    words = [f"ssi.node={node.number}", f"ssi.ip={node.ip}/{boot_network.prefix}", f"ssi.server={boot_network.service}"]
     return " ".join(words)

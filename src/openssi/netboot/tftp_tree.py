@@ -41,7 +41,7 @@ def template_directory() -> Path:
 
 
 def plan_tftp_tree(
-    on: Network | None,
+    boot_network: Network | None,
     nodes: Iterable[NetbootNode],
     images: Sequence[KernelImage],
     with_loaders: Mapping[str, Path],
@@ -66,7 +66,9 @@ def plan_tftp_tree(
         result.images[name.initrd] = image.initrd
     result.links["vmlinuz"] = names[0].kernel
     result.links["initrd.img"] = names[0].initrd
-    writer = _TftpWriter(on, names, on.arguments if on else arguments, platform or host_architecture())
+    writer = _TftpWriter(
+        boot_network, names, boot_network.arguments if boot_network else arguments, platform or host_architecture()
+    )
     writer.write(result.entries, sorted(nodes, key=lambda n: n.number), choices or {})
     return result
 
@@ -74,15 +76,17 @@ def plan_tftp_tree(
 class _TftpWriter:
     """Renders the entries of one plan; each template is compiled once."""
 
-    def __init__(self, on: Network | None, images: Sequence[ServedImage], extra: str, platform: Architecture) -> None:
-        self.on = on
+    def __init__(
+        self, boot_network: Network | None, images: Sequence[ServedImage], extra: str, platform: Architecture
+    ) -> None:
+        self.on = boot_network
         self.images = images
         self.extra = " ".join(extra.split())
         self.common = {
             "notice": NOTICE,
             "bios": platform.bios,
             "extra": self.extra,
-            "http": f"http://{on.http_server}/" if on and on.http else "",
+            "http": f"http://{boot_network.http_server}/" if boot_network and boot_network.http else "",
         }
         environment = open_templates(template_directory())
         self.templates = {

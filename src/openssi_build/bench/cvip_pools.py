@@ -77,5 +77,10 @@ def measure_pools(times: int, root: Path) -> dict[str, float]:
     return {name: statistics.quantiles(values, n=100)[-1] for name, values in waits.items()}
 
 
+def main(words: list[str]) -> None:
+    """Print the result of measure_pools() as JSON; ``words`` are its arguments."""
+    sys.stdout.write(json.dumps(measure_pools(int(words[0]), Path(words[1]))))
+
+
 if __name__ == "__main__":
-    sys.stdout.write(json.dumps(measure_pools(int(sys.argv[1]), Path(sys.argv[2]))))
+    main(sys.argv[1:])

@@ -66,10 +66,11 @@ def measure_placed(times: int) -> list[float]:
     return [statistics.median(spent[turn::2]) for turn in (0, 1)]
 
 
-if __name__ == "__main__":
+def main(words: list[str]) -> None:
+    """Print the figures as JSON; ``words`` are the number of calls, and any second word for calls that are placed."""
     os.chdir("/")
-    count = int(sys.argv[1])
-    if sys.argv[2:]:
+    count = int(words[0])
+    if words[1:]:
         daemon = start_daemon(1.0, 0.0)
         figures = measure_placed(count)
     else:
@@ -80,3 +81,7 @@ if __name__ == "__main__":
         ]
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -23,5 +23,10 @@ def measure_costs(times: int, libraries: list[str]) -> list[float]:
     return [none, *(value - none for value in more)]
 
 
+def main(words: list[str]) -> None:
+    """Print the result of measure_costs() as JSON; ``words`` are its arguments."""
+    sys.stdout.write(json.dumps(measure_costs(int(words[0]), words[1:])))
+
+
 if __name__ == "__main__":
-    sys.stdout.write(json.dumps(measure_costs(int(sys.argv[1]), sys.argv[2:])))
+    main(sys.argv[1:])

@@ -31,7 +31,7 @@ def measure_once(
     with tempfile.TemporaryDirectory() as directory:
         words = output or Path(directory) / "out"
         begin = time.monotonic()
-        process = run.start(argv, cwd=cwd, env=env, log_to=words)
+        process = run.start_program(argv, cwd=cwd, env=env, log_to=words)
         _, status, usage = os.wait4(process.pid, 0)
         wall = time.monotonic() - begin
         process.returncode = os.waitstatus_to_exitcode(status)

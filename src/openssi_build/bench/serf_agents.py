@@ -82,7 +82,7 @@ class AgentRoom:
         path = self.directory / f"{number}.json"
         path.write_text(json.dumps(config))
         log = self.directory / f"{number}.log"
-        self.agents[number] = run.start([*self.serf, "agent", f"-config-file={path}"], log_to=log)
+        self.agents[number] = run.start_program([*self.serf, "agent", f"-config-file={path}"], log_to=log)
 
     def kill(self, numbers: list[int]) -> None:
         """Kill agents, as a power cut would."""
@@ -186,7 +186,7 @@ def _loss(room: AgentRoom, numbers: set[int], killed: set[int]) -> float:
 def _load(seconds: float) -> None:
     """Run two busy processes for each processor."""
     program = f"import time; end = time.monotonic() + {seconds}\nwhile time.monotonic() < end: pass"
-    loops = [run.start([sys.executable, "-c", program]) for _ in range(2 * (os.cpu_count() or 1))]
+    loops = [run.start_program([sys.executable, "-c", program]) for _ in range(2 * (os.cpu_count() or 1))]
     for loop in loops:
         loop.wait()
 

@@ -180,7 +180,7 @@ def _firmware(cache: Path, packages: Sequence[str], source: apt.Apt) -> tuple[li
 
 
 def _manifest(
-    made: InitrdResult,
+    result: InitrdResult,
     kernel: qualified_kernels.QualifiedKernel,
     settings: InitrdSettings,
     content: assembly.InitrdContent,
@@ -188,17 +188,17 @@ def _manifest(
 ) -> str:
     """Return manifest.json: digests of kernel and image, and every file, module and firmware in the image."""
     described = {
-        "name": made.name,
+        "name": result.name,
         "kernel": {
             "version": kernel.abi,
             "package": kernel.debs[0].name,
-            "file": made.kernel.name,
-            "sha256": hash_file(made.kernel),
-            "size": made.kernel.stat().st_size,
+            "file": result.kernel.name,
+            "sha256": hash_file(result.kernel),
+            "size": result.kernel.stat().st_size,
         },
         "initrd": {
-            "file": made.initrd.name,
-            "sha256": hash_file(made.initrd),
+            "file": result.initrd.name,
+            "sha256": hash_file(result.initrd),
             "compress": settings.compress,
             "date": content.date,
         },

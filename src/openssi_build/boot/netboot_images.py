@@ -65,7 +65,7 @@ def update_netboot_images(
     signer: signers.GpgSigner,
     *,
     out: Path | None = None,
-    on: Network | None = None,
+    boot_network: Network | None = None,
     nodes: Sequence[NetbootNode] = (),
 ) -> NetbootResult:
     """Bring ``out`` (out/netboot) up to date: tree, media, page, SBOM, manifest and its signature; old files stay on error.
@@ -81,7 +81,7 @@ def update_netboot_images(
     loader_tree = fetch_loaders(project)
     installed = loaders.find_loaders(loader_tree.tree, project.platform)
     plan = tftp_tree.plan_tftp_tree(
-        on,
+        boot_network,
         nodes,
         [image.netboot for image in images],
         installed,
@@ -176,12 +176,12 @@ def _media(out: Path, sources: dict[str, Path]) -> list[str]:
     return [kind for kind in kinds if after[kind] != before[kind]]
 
 
-def select_images_to_publish(project: Project, made: NetbootResult) -> PublishedImages:
+def select_images_to_publish(project: Project, result: NetbootResult) -> PublishedImages:
     """Return the images to publish: every file of the manifest, under a version that changes with the manifest and its keys."""
-    content = "".join([hash_file(made.directory / manifest.SUMS), *sorted(made.signers)])
+    content = "".join([hash_file(result.directory / manifest.SUMS), *sorted(result.signers)])
     version = f"{source_package.read_source_version(project.root).version}.{sha256(content.encode()).hexdigest()[:12]}"
     return PublishedImages(
-        made.directory, (*made.paths, manifest.SUMS, manifest.SIGNATURE), project.architecture, version
+        result.directory, (*result.paths, manifest.SUMS, manifest.SIGNATURE), project.architecture, version
     )
 
 

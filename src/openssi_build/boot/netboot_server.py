@@ -34,7 +34,7 @@ def find_interconnect(interface: str, links: Sequence[NetworkLink], platform: Ar
     raise Error(f"--interface {interface}: no IPv4 address", hint=f"ip address add 10.1.0.1/24 dev {interface}")
 
 
-def server_commands(on: Network, tree: Path, configuration: Path) -> list[list[str | Path]]:
+def server_commands(boot_network: Network, tree: Path, configuration: Path) -> list[list[str | Path]]:
     """Return the commands of the two servers."""
     return [
         [
@@ -45,7 +45,17 @@ def server_commands(on: Network, tree: Path, configuration: Path) -> list[list[s
             f"--conf-file={configuration}",
             "--pid-file=",
         ],
-        ["busybox", "httpd", "-f", "-p", on.http_server, "-c", template_directory() / "httpd.conf", "-h", tree],
+        [
+            "busybox",
+            "httpd",
+            "-f",
+            "-p",
+            boot_network.http_server,
+            "-c",
+            template_directory() / "httpd.conf",
+            "-h",
+            tree,
+        ],
     ]
 
 
@@ -54,47 +64,47 @@ def serve_netboot_images(project: Project, interface: str, nodes: Path | None) -
     if os.geteuid() != 0:
         raise Error("inv serve-netboot: DHCP and TFTP have ports that only root may open", hint="run it as root")
     links = list_links()
-    on = find_interconnect(interface, links, project.platform)
+    boot_network = find_interconnect(interface, links, project.platform)
     rows = clustertab.read_clustertab(nodes) if nodes else []
     for row in rows:
-        if IPv4Address(row.ip) not in on.subnet:
+        if IPv4Address(row.ip) not in boot_network.subnet:
             raise Error(
-                f"{nodes}: node {row.number} has {row.ip}: expected an address in {on.subnet}, as {interface} has"
+                f"{nodes}: node {row.number} has {row.ip}: expected an address in {boot_network.subnet}, as {interface} has"
             )
     out = project.out / "served"
     images = out / "images"
     with signers.open_signer(project.settings.signing, project.root) as signer:
-        netboot_images.update_netboot_images(project, signer, out=images, on=on, nodes=rows)
+        netboot_images.update_netboot_images(project, signer, out=images, boot_network=boot_network, nodes=rows)
         manifest.check_manifest(images, signer.public_keys())  # loaders look for more files than we write
     places = dhcp.DnsmasqPaths(images / manifest.TREE, out / "hosts", out / "leases")
     dhcp.write_dhcp_hosts(places.hosts, rows)
     configuration = out / "dnsmasq.conf"
-    files.write_if_changed(configuration, dhcp.dnsmasq_config(on, places, platform=project.platform))
+    files.write_if_changed(configuration, dhcp.dnsmasq_config(boot_network, places, platform=project.platform))
     running: list[tuple[str, run.Process]] = []
     try:
-        with _router(on, links):
-            for argv in server_commands(on, places.tree, configuration):
-                running.append((Path(argv[0]).name, run.start(argv, log_to=out / f"{Path(argv[0]).name}.log")))
+        with _router(boot_network, links):
+            for argv in server_commands(boot_network, places.tree, configuration):
+                running.append((Path(argv[0]).name, run.start_program(argv, log_to=out / f"{Path(argv[0]).name}.log")))
             project.say(
-                f"{interface} {on.address}: DHCP ({on.first} to {on.last}), TFTP and HTTP; {len(rows)} nodes; "
+                f"{interface} {boot_network.address}: DHCP ({boot_network.first} to {boot_network.last}), TFTP and HTTP; {len(rows)} nodes; "
                 "Ctrl-C ends it"
             )
             _watch(out, running)
     finally:
         for _, process in running:
-            run.stop(process)
+            run.stop_program(process)
 
 
 @contextlib.contextmanager
-def _router(on: Network, links: Sequence[NetworkLink]) -> Iterator[None]:
+def _router(boot_network: Network, links: Sequence[NetworkLink]) -> Iterator[None]:
     """Give the interface the IPv6 address that dnsmasq advertises during the block."""
-    words = [f"{on.ula}/64", "dev", on.interface]
+    words = [f"{boot_network.ula}/64", "dev", boot_network.interface]
     with contextlib.suppress(Error):  # without IPv6 iPXE waits for a router advertisement, no more
         run.run(["ip", "-6", "address", "replace", *words], timeout=20)
     try:
         yield
     finally:
-        if not any(IPv6Address(on.ula) in link.ipv6_addresses for link in links):
+        if not any(IPv6Address(boot_network.ula) in link.ipv6_addresses for link in links):
             with contextlib.suppress(Error):
                 run.run(["ip", "-6", "address", "delete", *words], timeout=20)
 

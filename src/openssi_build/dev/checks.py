@@ -6,12 +6,12 @@ import os
 import random
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from openssi.core.errors import Error
-from openssi.core.run import find_program, run, run_interactive, run_status
+from openssi.core.run import find_program, run, run_interactive, start_program, stop_program
 from openssi_build.packages.source_package import list_checkout_files
 from openssi_build.project import Project
 
@@ -52,15 +52,17 @@ def run_linters(project: Project) -> None:
     commands = lint_commands(project.root)
     if actionlint := find_actionlint(project):
         commands["actionlint"] = [actionlint, _WORKFLOW]
-    # Side by side: mypy takes as long as all others together.
     environment = {**os.environ, "PYTHONPATH": "src"}
-    with ThreadPoolExecutor() as pool:
-        results = pool.map(partial(run_status, cwd=project.root, env=environment), commands.values())
-        reports = {name: out + err for name, (code, out, err) in zip(commands, results, strict=True) if code != 0}
-    for report in reports.values():
-        project.say(report.decode(errors="replace").rstrip())
-    if reports:
-        raise Error(f"lint: {', '.join(reports)}")
+    with tempfile.TemporaryDirectory() as logs, ExitStack() as stack:
+        processes = {}
+        for name, argv in commands.items():  # side by side: mypy takes as long as all others together
+            processes[name] = start_program(argv, cwd=project.root, env=environment, log_to=Path(logs, name))
+            stack.callback(stop_program, processes[name])
+        failed = [name for name, process in processes.items() if process.wait() != 0]
+        for name in failed:
+            project.say(Path(logs, name).read_text(errors="replace").rstrip())
+    if failed:
+        raise Error(f"lint: {', '.join(failed)}")
 
 
 def find_actionlint(project: Project) -> Path | None:

@@ -149,7 +149,7 @@ class Lab:
         for machine in self.machines.values():
             machine.kill()
         if self._server:
-            run.stop(self._server)
+            run.stop_program(self._server)
         processes.kill_processes(self._switch_pids(), self.directory)
         processes.end_machines(self.directory)
 
@@ -189,7 +189,7 @@ class Lab:
         argv: list[str | Path] = [sys.executable, "-u", "-m", "http.server", "--bind", "127.0.0.1"]
         argv += ["--directory", self.directory / "repository", "0"]  # any free port; it prints which
         log = self.directory / "repository.log"
-        self._server = run.start([*self._ending, *argv], log_to=log)
+        self._server = run.start_program([*self._ending, *argv], log_to=log)
         _until(lambda: _served_port(log) > 0, "http.server", log)
         self.port = _served_port(log)
 

@@ -41,7 +41,7 @@ def _find_matches(root: Path, pattern: str, say: Callable[[str], None]) -> Itera
     A link to a directory is followed if its name is written in the pattern; one that was found is left out, with a line.
     """
     written = [not glob.has_magic(part) for part in Path(pattern).parts]
-    if "**" in Path(pattern).parts:  # of any depth: what is written behind it may be anywhere
+    if "**" in Path(pattern).parts:  # of any depth: the parts after it may match anywhere
         written = list(takewhile(bool, written))
     for match in glob.glob(pattern, root_dir=root, recursive=True):  # noqa: PTH207 - Path.glob() takes no absolute pattern
         parts = Path(match).parts

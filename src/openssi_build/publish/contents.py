@@ -233,20 +233,20 @@ class PublishedContents:
             return False
         releases = self._open_releases(number, self.keyring)
         index_sizes = {
-            f"{directory}{prefix}{path}": index_sizes.size
+            f"{directory}{prefix}{path}": index_file.size
             for prefix, signed_release in releases.items()
-            for path, index_sizes in release.parse_listed_files(signed_release).items()
+            for path, index_file in release.parse_listed_files(signed_release).items()
             if path.rpartition(".")[2] in COMPRESSIONS
         }
         return all(self.listing.get(path) == size for path, size in index_sizes.items())
 
-    def _follows(self, number: int, kept: Sequence[int]) -> bool:
-        """Return True if a complete snapshot was built on the last one of ``kept``: its publisher may have been overtaken."""
-        if not kept:
+    def _follows(self, number: int, snapshot_numbers: Sequence[int]) -> bool:
+        """Return True if a complete snapshot was built on the last one of ``snapshot_numbers``: its publisher may have been overtaken."""
+        if not snapshot_numbers:
             return True
-        self._fetch_unchecked(self._signature_names(kept[-1]), limit=LARGEST_RECORD)
+        self._fetch_unchecked(self._signature_names(snapshot_numbers[-1]), limit=LARGEST_RECORD)
         previous = self._read_record(number, self.keyring).previous
-        return previous in ("", self._open_snapshot(kept[-1], number).digest)
+        return previous in ("", self._open_snapshot(snapshot_numbers[-1], number).digest)
 
     def _open_release(self, number: int, keyring: bytes, old: bool, prefix: str) -> SignedText:
         path = f"{snapshot_records.DIRECTORY}/{number}/{prefix}InRelease"
@@ -410,7 +410,7 @@ class PublishedContents:
                 links |= {f"{place}/{CURRENT}": versions[CURRENT] for place, versions in signed_snapshot.images.items()}
         return links
 
-    def _find_copies(self, known: Iterable[str]) -> set[str]:
+    def _find_copies(self, known_paths: Iterable[str]) -> set[str]:
         """Return the files that are in the place of a link to boot images, on a target without links."""
         if self.target.links:
             return set()
@@ -419,7 +419,7 @@ class PublishedContents:
             for signed_snapshot in self.signed
             for place, versions in signed_snapshot.images.items()
             for begins in (f"{place}/{versions[CURRENT]}/",)
-            for path in known
+            for path in known_paths
             if path.startswith(begins)
         }
 

@@ -28,6 +28,6 @@ def is_repository_path(path: str) -> bool:
 
 
 def is_listed(path: str) -> bool:
-    """Return True unless ``path`` is hidden; in a repository's directories only what is being written is hidden."""
+    """Return True unless ``path`` is hidden; in a repository's directories only unfinished files are hidden."""
     hidden = [part for part in path.split("/") if part.startswith(".")]
     return not hidden or (path.startswith(_BELOW) and not any(map(_UNFINISHED.fullmatch, hidden)))

@@ -93,14 +93,14 @@ def pull_repository(
 
 
 def _warn_of_older_copy(
-    repo: Path, top: str, public: bytes, known: Sequence[PublishedState], progress: PublishProgress
+    repo: Path, top: str, public: bytes, published_states: Sequence[PublishedState], progress: PublishProgress
 ) -> None:
     """Print a warning if ``public``, the InRelease at ``top`` of a target, is of a snapshot before one that was published."""
     paths = {
         number: repo / snapshot_records.DIRECTORY / str(number) / top for number in snapshots.snapshot_numbers(repo)
     }
     served = max((number for number, path in paths.items() if path.exists() and path.read_bytes() == public), default=0)
-    for last in known:
+    for last in published_states:
         if 0 < served < last.snapshot:
             progress.say(f"warning: clients get snapshot {served} there, but {last}: publish again")
 
@@ -115,7 +115,7 @@ def _list_unpublished(repo: Path, fetched: Path) -> list[str]:
         for top in (repo, fetched)
     ]
     common = max((int(number) for number, _ in records[0].items() & records[1].items()), default=0)
-    oldest = min(map(int, records[1]))  # what is older has expired there
+    oldest = min(map(int, records[1]))  # older snapshots have expired there
     try:
         rows = snapshots.snapshot_rows(repo)
     except Error as problem:  # pulling is the remedy
@@ -127,9 +127,9 @@ def _list_unpublished(repo: Path, fetched: Path) -> list[str]:
     ]
 
 
-def _require_unpublished(target: Target, top: str, known: Sequence[PublishedState]) -> None:
+def _require_unpublished(target: Target, top: str, published_states: Sequence[PublishedState]) -> None:
     """Raise Error if something was published to ``target``, though it lacks ``top``, the file that makes snapshots public."""
-    for last in known:
+    for last in published_states:
         raise Error(f"{target.name}: {top}: missing, but {last}", hint="if the older one is right: --older")
     dropped = read_dropped_files(target)
     if any(path.startswith(f"{snapshot_records.DIRECTORY}/") and path not in dropped for path in target.listing()):

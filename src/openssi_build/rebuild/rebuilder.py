@@ -32,7 +32,7 @@ def rebuild_repository(
     """Make the packages and boot images of the repository at ``where`` again, and print the comparison, as a table or as JSON.
 
     Its Release must be signed by a key in the file ``keyring``, by default by one of [signing]. ``only`` is the name of one
-    source package, or IMAGES. Raises Error if anything is not bit-identical; what is made here stays in out/rebuild.
+    source package, or IMAGES. Raises Error if anything is not bit-identical; the rebuilt files stay in out/rebuild.
     """
     directory = project.out / "rebuild"
     tell = project.say

@@ -95,10 +95,10 @@ def _check_file(path: str, digest: str) -> FileNote:
 def place_files(
     repository: Path,
     added: Iterable[IncomingPackage],
-    known: PoolFiles,
+    pool_files: PoolFiles,
     boot: Sequence[tuple[str, PublishedImages]],
 ) -> list[str]:
-    """Copy the files of ``added`` into the pool, add them to ``known``, and return the new paths; also place the images ``boot``
+    """Copy the files of ``added`` into the pool, add them to ``pool_files``, and return the new paths; also place the images ``boot``
     in their directories.
 
     Raises Error, with nothing copied, when a file of that name has other content.
@@ -108,9 +108,9 @@ def place_files(
         for file in package.incoming:
             target = pool.find_pool_file(repository, file.path)
             if file.origin == str(target):
-                known.add(file.path, file.note)
+                pool_files.add(file.path, file.note)
             elif target.exists():
-                known.add(file.path, _note_equal_file(file, target))
+                pool_files.add(file.path, _note_equal_file(file, target))
             else:
                 incoming.append(file)
     placed = [file.path for file in incoming]
@@ -118,7 +118,7 @@ def place_files(
         files.write_file(repository / _JOURNAL, json.dumps(placed))
     try:
         for file in incoming:
-            known.add(file.path, pool.copy_into_pool(repository, file))
+            pool_files.add(file.path, pool.copy_into_pool(repository, file))
         for directory, images in boot:
             images.place(repository / directory)
     except BaseException:

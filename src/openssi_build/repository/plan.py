@@ -207,19 +207,24 @@ def _drop_replaced(plan: PackagePlan, published: _Stanzas, keep: int) -> None:
             _keep_stanzas(plan, new, "packages-all", name, common[name], set().union(*newest.values()))
         for table, before in published.items():
             if plan.changes.get(table, {}).get(name) == before[name]:
-                del plan.changes[table][name]  # what was new is skipped
+                del plan.changes[table][name]  # the new package is skipped
     plan.added = [package for package in plan.added if package.stanza in new]
 
 
 def _keep_stanzas(
-    plan: PackagePlan, new: dict[bytes, IncomingPackage], table: str, name: bytes, items: list[bytes], kept: set[bytes]
+    plan: PackagePlan,
+    new: dict[bytes, IncomingPackage],
+    table: str,
+    name: bytes,
+    items: list[bytes],
+    kept_stanzas: set[bytes],
 ) -> None:
-    """Take the stanzas that are not in ``kept`` out of the table, and the packages that are skipped so out of ``new``."""
-    if kept.issuperset(items):
+    """Take the stanzas that are not in ``kept_stanzas`` out of the table, and the packages that are skipped so out of ``new``."""
+    if kept_stanzas.issuperset(items):
         return
-    plan.changes.setdefault(table, {})[name] = [stanza for stanza in items if stanza in kept]
+    plan.changes.setdefault(table, {})[name] = [stanza for stanza in items if stanza in kept_stanzas]
     for stanza in items:
-        if stanza in kept:
+        if stanza in kept_stanzas:
             continue
         if stanza in new:
             plan.skipped.append(new.pop(stanza))
@@ -231,10 +236,10 @@ def _stanza_hash(stanza: bytes) -> str:
     return own_stanzas.stanza_files(stanza)[0][2]
 
 
-def _other_bytes(package: IncomingPackage, before: bytes, given: IncomingPackage | None) -> Error:
+def _other_bytes(package: IncomingPackage, before: bytes, other_package: IncomingPackage | None) -> Error:
     name, version, architecture = (part.decode() for part in package.identity)
     path, _, digest = own_stanzas.stanza_files(before)[0]
-    place = str(given.incoming[0].origin) if given else f"the published {path}"
+    place = str(other_package.incoming[0].origin) if other_package else f"the published {path}"
     origin = package.incoming[0]
     return Error(
         f"{origin.origin}: {name} {version} {architecture} with SHA256 {origin.note.sha256[:16]}…, but {place} is the same "

@@ -14,10 +14,10 @@ from openssi_build.repository.snapshot_records import PackageChange, PublishChan
 from openssi_build.settings import RepositorySettings
 
 
-def _stanza_change(stanza: bytes, kept: Collection[str] = (), place: str = "") -> PackageChange:
-    """Return the record of adding or dropping ``stanza`` in ``place``, without its files in ``kept``, which stay."""
+def _stanza_change(stanza: bytes, kept_files: Collection[str] = (), place: str = "") -> PackageChange:
+    """Return the record of adding or dropping ``stanza`` in ``place``, without its files in ``kept_files``, which stay."""
     package, version, architecture = (part.decode() for part in own_stanzas.stanza_identity(stanza))
-    paths = tuple(path for path, _, _ in own_stanzas.stanza_files(stanza) if path not in kept)
+    paths = tuple(path for path, _, _ in own_stanzas.stanza_files(stanza) if path not in kept_files)
     return PackageChange(package, version, architecture, paths, place)
 
 
@@ -51,7 +51,7 @@ def compare_stanzas(old: Mapping[str, Set[bytes]], new: Mapping[str, Set[bytes]]
 
 def list_changes(plans: Mapping[str, PackagePlan], edited: Mapping[str, IndexTable], main: str) -> PublishChanges:
     """Return the changes that ``plans`` make, by SUITE/COMPONENT; files that the ``edited`` tables name are not dropped."""
-    dropped = {own_stanzas.stanza_identity(stanza)[0] for suite_plan in plans.values() for stanza in suite_plan.dropped}
+    dropped = {own_stanzas.stanza_identity(stanza)[0] for place_plan in plans.values() for stanza in place_plan.dropped}
     remaining_paths = {
         path
         for name, table in (edited.items() if dropped else ())

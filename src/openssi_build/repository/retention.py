@@ -55,7 +55,10 @@ def count_outdated(records: Sequence[Snapshot], settings: RepositorySettings, da
 
 
 def _remove_expired(
-    repository: Path, expired: Sequence[Snapshot], kept: Sequence[Snapshot], list_named: Callable[[], Collection[str]]
+    repository: Path,
+    expired: Sequence[Snapshot],
+    kept_snapshots: Sequence[Snapshot],
+    list_named: Callable[[], Collection[str]],
 ) -> None:
     """Remove ``expired`` and the pool files that only they reference.
 
@@ -64,8 +67,10 @@ def _remove_expired(
     """
     if not expired:
         return
-    candidates = {path for snapshot in (*expired[1:], kept[0]) for path in _dropped_paths(repository, snapshot)}
-    needed = {path for snapshot in kept[1:] for path in _dropped_paths(repository, snapshot)}
+    candidates = {
+        path for snapshot in (*expired[1:], kept_snapshots[0]) for path in _dropped_paths(repository, snapshot)
+    }
+    needed = {path for snapshot in kept_snapshots[1:] for path in _dropped_paths(repository, snapshot)}
     unneeded = candidates - needed
     if unneeded:  # list_named() parses every stanza
         unneeded -= set(list_named())

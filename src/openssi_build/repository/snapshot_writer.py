@@ -108,12 +108,12 @@ class SnapshotWriter:
 
     def _load_state(self) -> tuple[placing.PoolFiles, dict[str, IndexTable]]:
         """Return the files of the pool and the tables: from the cache if it is of this state, else from the published tree."""
-        if cached_tables := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
-            return placing.PoolFiles(self.cache / "pool"), cached_tables
-        cached_tables = tables.read_published_tables(self.repo, self.settings, self.store)
+        if loaded_tables := tables.load_tables(self.cache / "tables", self.repo, self.settings, self.store):
+            return placing.PoolFiles(self.cache / "pool"), loaded_tables
+        loaded_tables = tables.read_published_tables(self.repo, self.settings, self.store)
         files = placing.PoolFiles()
-        files.select(cached_tables)  # refuses paths outside of the pool: others may have made this tree
-        return files, cached_tables
+        files.select(loaded_tables)  # refuses paths outside of the pool: others may have made this tree
+        return files, loaded_tables
 
     def add(
         self,
@@ -128,10 +128,10 @@ class SnapshotWriter:
         renewed = self.checks_pool and self.files.check(self.repo, self.tables)
         image_versions.list_image_sums(self.repo, self.boot)
         plans, edited = self._plan_packages(new, foreign)
-        added = [package for suite_plan in plans.values() for package in suite_plan.added]
+        added = [package for place_plan in plans.values() for package in place_plan.added]
         plan.refuse_shared_paths(added)
-        for place, suite_plan in plans.items():
-            for package in suite_plan.skipped:
+        for place, place_plan in plans.items():
+            for package in place_plan.skipped:
                 self.say(f"warning: {_skipped_line(package, place, self.settings)}")
         boot = image_versions.BootImagePlan({})
         for place, own in self.settings.places.items():
@@ -182,20 +182,20 @@ class SnapshotWriter:
             self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
             if len(self.settings.places) > 1:
                 plan.refuse_clashes(edited, packages)
-            suite_plans = {
+            place_plans = {
                 place: plan.plan_packages(
                     self.repo, tables.select_place(edited, place), incoming, self.settings.places[place]
                 )
                 for place, incoming in packages.items()
             }
-            edited = self._edit(suite_plans, edited)
-            for place in suite_plans:
-                plans[place].extend(suite_plans[place])
-            if part is not new and any(planned.changes for planned in suite_plans.values()):
+            edited = self._edit(place_plans, edited)
+            for place in place_plans:
+                plans[place].extend(place_plans[place])
+            if part is not new and any(planned.changes for planned in place_plans.values()):
                 used = (*self.tables.values(), *edited.values())
                 self.store.prune(chunk.name for table in used for chunk in table.chunks)
             packages.clear()  # else they stay in memory while the next part is read
-            suite_plans.clear()
+            place_plans.clear()
         return plans, edited
 
     def _check_allowed(self, packages: Sequence[IncomingPackage], foreign: Set[str]) -> None:
@@ -254,7 +254,7 @@ class SnapshotWriter:
         paths = sorted({path for entry in self.withdrawn[old_count:] for path in entry.paths})
         if paths and not self.dry_run:
             self.say(f"a CDN or proxy before the target may keep these for a year: purge them there: {' '.join(paths)}")
-        stanzas = (stanza for suite_plan in plans.values() for stanza in suite_plan.dropped)
+        stanzas = (stanza for place_plan in plans.values() for stanza in place_plan.dropped)
         if siblings := withdrawn.list_siblings(stanzas, edited):
             self.say(f"still published, from the same source: {', '.join(siblings)}")
         changes, retirements = self._list_changes(plans, edited)
@@ -281,29 +281,29 @@ class SnapshotWriter:
         """Republish an older snapshot; see RepositoryWriter.republish()."""
         if not suite:
             retired.require_same_tree(self.repo, target, self.settings)
-        suite_choice = tuple(
+        prefixes = tuple(
             configured.prefix
             for configured in self.settings.suites
             if configured.prefix in target.releases and suite in ("", configured.codename)
         )
-        if not suite_choice:
+        if not prefixes:
             self.settings.find_suite(suite)
             raise Error(
                 f"snapshot {target.number}: older than the suite {suite}", hint="inv snapshots lists later ones"
             )
         for other in () if suite else self.settings.suites:
-            if other.prefix not in suite_choice:
+            if other.prefix not in prefixes:
                 self.say(f"{other.codename} stays as it is: snapshot {target.number} is older than that suite")
         old_tables = tables.read_published_tables(self.repo / target.directory, self.settings, self.store)
         edited = {
-            name: old_tables[name] if f"dists/{name}".startswith(suite_choice) else self.tables[name]
+            name: old_tables[name] if f"dists/{name}".startswith(prefixes) else self.tables[name]
             for name in self.tables
         }
         edited = self._leave_out_withdrawn(edited)
         old, new = tables.stanzas_by_place(self.tables), tables.stanzas_by_place(edited)
         listed_images = snapshots.read_boot_images(self.repo, target)
-        boot = {place: versions for place, versions in self.boot.items() if not place.startswith(suite_choice)}
-        boot |= {place: versions for place, versions in listed_images.items() if place.startswith(suite_choice)}
+        boot = {place: versions for place, versions in self.boot.items() if not place.startswith(prefixes)}
+        boot |= {place: versions for place, versions in listed_images.items() if place.startswith(prefixes)}
         assert self.before  # it has snapshots
         if old == new and boot == self.boot:
             return self._leave_unchanged(self.before)

@@ -212,14 +212,14 @@ def remove_unused_images(repository: Path) -> None:
         )
 
 
-def remove_old_indexes(repository: Path, records: Sequence[Snapshot], kept: Sequence[Snapshot]) -> None:
+def remove_old_indexes(repository: Path, records: Sequence[Snapshot], kept_snapshots: Sequence[Snapshot]) -> None:
     """Remove the public index files of the snapshots ``records`` (the public one last) that it does not list.
 
-    By their hashes those of the snapshots ``kept`` stay.
+    By their hashes those of the snapshots ``kept_snapshots`` stay.
     """
     current = records[-1]
     digests_by_directory: dict[Path, set[str]] = {}
-    for snapshot in kept:
+    for snapshot in kept_snapshots:
         for path, digest in snapshot.indexes.items():
             digests_by_directory.setdefault(files.path_below(repository, by_hash_path(path, digest)).parent, set()).add(
                 digest

@@ -126,12 +126,16 @@ def write_web_page(repo: Path, snapshot: Snapshot, settings: RepositorySettings,
 
 
 def _write_files(
-    repo: Path, settings: RepositorySettings, keyring: bytes, pages: Iterable[tuple[str, str]], kept: Iterable[str] = ()
+    repo: Path,
+    settings: RepositorySettings,
+    keyring: bytes,
+    pages: Iterable[tuple[str, str]],
+    kept_lists: Iterable[str] = (),
 ) -> None:
-    """Write ``pages``, by name, and the other files; remove the lists that are neither among them nor ``kept``."""
+    """Write ``pages``, by name, and the other files; remove the lists that are neither among them nor ``kept_lists``."""
     files.write_if_changed(repo / SOURCES, client_files.render_sources(settings))
     files.write_if_changed(repo / PREFERENCES, client_files.render_preferences(settings))
-    names = set(kept)
+    names = set(kept_lists)
     for name, text in pages:
         files.write_if_changed(repo / name, text)
         names.add(name)

@@ -173,8 +173,8 @@ class Apt:
         records = dict(noted)
         packages: dict[str, DebianPackage] = {}
         for word in words:
-            own_version = self.chosen_versions.get(word)
-            for request in [f"{word}={own_version}", word] if own_version else [word]:
+            chosen_version = self.chosen_versions.get(word)
+            for request in [f"{word}={chosen_version}", word] if chosen_version else [word]:
                 package = records.get(request) or self._show_candidate(request)
                 if package:
                     packages[word] = records[request] = package

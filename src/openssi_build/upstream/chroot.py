@@ -149,7 +149,7 @@ class Chroot:
         try:
             unmount_overlays(session)
             # It waits for the disk, half a minute for a big one, and holds the lock meanwhile.
-            _removals.append(run.start(_remove_command(session), pass_fds=[self._lock]))
+            _removals.append(run.start_program(_remove_command(session), pass_fds=[self._lock]))
         finally:
             os.close(self._lock)
 

@@ -145,9 +145,8 @@ def _filter_calls() -> None:
         sys.exit("seccomp: this kernel cannot filter system calls")
 
 
-def main() -> None:
-    """Make the session and become its first process."""
-    words = sys.argv[1:]
+def main(words: list[str]) -> None:
+    """Make the session that the command line ``words`` describes, and become its first process."""
     options = set()
     while words[0].startswith("--"):
         options.add(words.pop(0))
@@ -174,4 +173,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:])

@@ -89,7 +89,7 @@ def _remove_unheld(directory: Path) -> None:
         # Held, or a removal has ended since it was listed.
         with contextlib.suppress(BlockingIOError, FileNotFoundError), _lock(tree, fcntl.LOCK_NB) as lock:
             removed = tree.rename(tempfile.mkdtemp(dir=directory))
-            _removals.append(run.start(["rm", "--recursive", "--force", removed], pass_fds=[lock]))
+            _removals.append(run.start_program(["rm", "--recursive", "--force", removed], pass_fds=[lock]))
 
 
 @contextlib.contextmanager

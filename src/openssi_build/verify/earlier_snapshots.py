@@ -32,12 +32,12 @@ def list_published_snapshots(tree: PublishedTree) -> list[int] | None:
 
 def find_snapshot_faults(
     tree: PublishedTree,
-    known: list[int],
+    known_numbers: list[int],
     keyring: bytes,
     digests: Digests | None = None,
     now: float | None = None,
 ) -> list[str]:
-    """Return the missing or changed files of the snapshots ``known`` that clients may still use.
+    """Return the missing or changed files of the snapshots ``known_numbers`` that clients may still use.
 
     Their Releases must be signed by keys of the binary ``keyring``, which may have expired since. ``digests`` holds the
     hashes of files read before.
@@ -47,7 +47,7 @@ def find_snapshot_faults(
     faults: list[str] = []
     withdrawn: set[str] = set()
     checked_files: set[tuple[str, str]] = set()  # a file that a newer snapshot names too is reported once
-    for age, number in enumerate(reversed(known)):
+    for age, number in enumerate(reversed(known_numbers)):
         try:
             snapshot = read_published_snapshot(tree, number, keyring)
             if snapshot.valid_until and snapshot.valid_until < now:

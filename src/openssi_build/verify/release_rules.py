@@ -47,7 +47,7 @@ class Release:
 def parse_release(signed: SignedText) -> Release:
     """Parse a Release; Error naming a malformed line."""
     fields: dict[str, str] = {}
-    files_by_hash: dict[str, dict[str, ListedFile]] = {}
+    files_by_section: dict[str, dict[str, ListedFile]] = {}
     section = ""
     for line in signed.text.decode("utf-8", "replace").rstrip("\n").split("\n"):
         if not line.startswith(" "):
@@ -60,8 +60,8 @@ def parse_release(signed: SignedText) -> Release:
             if not match:
                 raise Error(f"{section}: not a hash, a size and a path: {line[:80]!r}")
             # The field is called sha256, but holds the hash of the section.
-            files_by_hash.setdefault(section, {})[match[3]] = ListedFile(int(match[2]), match[1])
-    return Release(fields, files_by_hash)
+            files_by_section.setdefault(section, {})[match[3]] = ListedFile(int(match[2]), match[1])
+    return Release(fields, files_by_section)
 
 
 def find_release_faults(release: Release, suite: str, now: float) -> list[str]:

@@ -268,10 +268,8 @@ def _check_extras(
         return
     numbers = earlier_snapshots.list_published_snapshots(tree)
     # A copy by a mirror program has none of these files.
-    has_snapshots = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
-    if not (numbers and has_snapshots) and any(
-        published_tree.read_tree_file(tree, path) is not None for path in EXTRAS
-    ):
+    has_list = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
+    if not (numbers and has_list) and any(published_tree.read_tree_file(tree, path) is not None for path in EXTRAS):
         report.faults.append(f"{snapshot_records.LIST}: does not list the snapshots, though Release is of one")
     if not numbers:
         return

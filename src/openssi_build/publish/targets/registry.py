@@ -35,7 +35,7 @@ def find_table(
 ) -> settings.PublishSettings | None:
     """Return the [[publish]] table whose name is ``name``, or whose address is that one, however it is spelled; None if there is none.
 
-    What was published last is recorded by the name of the table. Relative paths are below ``root``.
+    The last published state is recorded by the name of the table. Relative paths are below ``root``.
     """
     tables = {table.name: table for table in configured}
     return tables.get(name) or next(

@@ -171,7 +171,9 @@ class SshTarget:
         log = self._control / "lock"
         reading, writing = os.pipe()
         try:
-            process = run.start([*self._ssh(), "--", self._host, script], env=self._env, log_to=log, stdin=reading)
+            process = run.start_program(
+                [*self._ssh(), "--", self._host, script], env=self._env, log_to=log, stdin=reading
+            )
             os.close(reading)
             try:
                 self._await_lock(process, log, waiting)
@@ -184,7 +186,7 @@ class SshTarget:
                 os.close(writing)
                 writing = -1
                 run.has_ended(process, within=10)
-                run.stop(process)
+                run.stop_program(process)
         finally:
             if writing >= 0:
                 os.close(writing)

@@ -138,8 +138,8 @@ class IndexTable:
                 open_items = []
                 yield chunk
                 continue
-            *full_chunks, open_items = [*cut_chunks([*open_items, *items], self.form.target)] or [[]]
-            yield from (_store_chunk(self.form, chunk_items, self._texts) for chunk_items in full_chunks)
+            *closed_items, open_items = [*cut_chunks([*open_items, *items], self.form.target)] or [[]]
+            yield from (_store_chunk(self.form, chunk_items, self._texts) for chunk_items in closed_items)
         if open_items:
             yield _store_chunk(self.form, open_items, self._texts)
 

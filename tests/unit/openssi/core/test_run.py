@@ -71,9 +71,9 @@ def test_stdin_is_closed_unless_it_is_given() -> None:
 def test_stop_ends_a_program_that_ignores_sigterm(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
     code = "import signal,time,pathlib; signal.signal(15, signal.SIG_IGN); pathlib.Path(r'%s').touch(); time.sleep(60)"
-    process = run.start([PYTHON, "-c", code % ready])
+    process = run.start_program([PYTHON, "-c", code % ready])
     eventually(ready.exists, "the program ignores SIGTERM", process=process)
-    run.stop(process, grace=0.2)
+    run.stop_program(process, grace=0.2)
     assert process.returncode == -9
 
 
