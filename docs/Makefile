@@ -21,8 +21,9 @@ $(OUT)/man/%: man/%.md | $(OUT)/man
 $(OUT)/html/%.html: %.md links.lua style.css | $(OUT)/html
 	$(pandoc) --to=html5 --toc --css=style.css --embed-resources --output=$@ $<
 
-$(OUT)/pdf/%.pdf: $(OUT)/html/%.html pdf.py | $(OUT)/pdf
-	python3 pdf.py $< $(INSTALLED)/html/ $@
+# All by one call: WeasyPrint takes as long to start as to make one.
+$(documents:%=$(OUT)/pdf/%.pdf) &: $(documents:%=$(OUT)/html/%.html) pdf.py | $(OUT)/pdf
+	python3 pdf.py $(INSTALLED)/html/ $(OUT)/pdf $(sort $(filter %.html,$^))
 
 $(OUT)/text/%: %.md links.lua | $(OUT)/text
 	$(pandoc) --to=plain --columns=79 --output=$@ $<
