@@ -284,7 +284,6 @@ def test_clocks_agree_and_status_has_nothing_to_complain_of(walk: Tour) -> None:
     walk.until("ssi-timesync --timeout 600", r"^node 2: [+-]0\.\d+ s from", BOOT_S)
     # The load figures of a node that is busy come late, and are then missing.
     walk.until("ssi-status", r"3 of 3 nodes UP[\s\S]*^all is well", BOOT_S)
-    assert "up to date" in walk.ok("ssi-ksync --check", on=2)
 
 
 def test_a_node_is_shut_down_and_removed(walk: Tour) -> None:

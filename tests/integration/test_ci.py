@@ -14,7 +14,7 @@ import pytest
 from support import workflows
 from support.checkout import clone, lend_venv
 from support.publishing import object_server, ssh_server, web_server
-from support.tools import ROOT, needs
+from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
 from openssi_build.packages import source_package
@@ -59,6 +59,11 @@ class Pipeline:
         self.artifacts = self.top / "artifacts"
         self.outputs: dict[str, str] = {}
         self.compiles = ""
+
+    def run_jobs(self) -> None:
+        """Run the jobs of a tag in their order."""
+        for name in ("pull", "build", "rebuild", "sign", "publish"):
+            self.run_job(name)
 
     def run_job(self, name: str) -> None:
         """Run a job; no process of it may have a secret of another environment, and no artifact any secret."""
@@ -145,7 +150,7 @@ def make_origin(top: Path, keyring: bytes, tables: str) -> Path:
     lend = f'    for lent in os.environ["{LENT}"].split(":"):\n        (directory / Path(lent).name).symlink_to(lent)\n'
     assert module.read_text().count(before) == 1
     module.write_text(module.read_text().replace(before, lend + before))
-    # Both publish the same commit, so that its packages are built once, each to a target of its own.
+    # Each workflow publishes to another kind of target.
     gitlab.write_text(gitlab.read_text().replace(" site\n", " objects\n"))
     text = settings.read_text().replace("[signing]\n", '[signing]\nkeyring = "keyring.gpg"\n')
     settings.write_text(f"{text}\n{tables}")
@@ -183,8 +188,9 @@ def gitlab_api(pipeline: Pipeline) -> Iterator[dict[str, str]]:
         yield {"CI_API_V4_URL": uri, "CI_PROJECT_ID": "1", "CI_PIPELINE_ID": "2"}
 
 
+@pytest.mark.parametrize("workflow", exhaustive_except(FORGE_VARIABLES, workflows.GITHUB))
 def test_a_tag_is_built_twice_signed_and_published_by_jobs_that_have_only_their_own_secrets(
-    cache: Path, tmp_path: Path, signing: tuple[str, bytes]
+    workflow: str, cache: Path, tmp_path: Path, signing: tuple[str, bytes]
 ) -> None:
     needs("curl", "jq", "strace")
     with (
@@ -209,20 +215,22 @@ endpoint = "{objects.endpoint}"
         lend_venv(origin)
         # A forge gives an empty text for a secret that it does not have.
         key = {"OPENSSI_SIGNING_KEY": signing[0], "OPENSSI_SIGNING_PASSPHRASE": ""}
-        credentials = {"OPENSSI_SSH_KEY": ssh.identity.read_text()}
-        credentials["OPENSSI_SSH_KNOWN_HOSTS"] = ssh.known_hosts.read_text()
-        github = open_pipeline(workflows.GITHUB, origin, cache, key, credentials)
-        github.compiles = "rebuild"  # so that two builds are compared, and not one with itself
-        credentials = {"AWS_ACCESS_KEY_ID": "an-id-of-this-test", "AWS_SECRET_ACCESS_KEY": "a-secret-of-this-test"}
-        key = {**key, "OPENSSI_READ_TOKEN": "a-token-of-this-test"}
-        gitlab = open_pipeline(workflows.GITLAB, origin, cache, key, credentials)
-        with gitlab_api(gitlab) as variables:
-            gitlab.base = {**gitlab.base, **variables}
-            for pipeline in (github, gitlab):
-                for job in ("pull", "build", "rebuild", "sign", "publish"):
-                    pipeline.run_job(job)
-        check_published(github, uri)
-        check_published(gitlab, f"{objects.endpoint}/{objects.to.removeprefix('s3://')}")
+        if workflow == workflows.GITHUB:
+            credentials = {"OPENSSI_SSH_KEY": ssh.identity.read_text()}
+            credentials["OPENSSI_SSH_KNOWN_HOSTS"] = ssh.known_hosts.read_text()
+            pipeline = open_pipeline(workflow, origin, cache, key, credentials)
+            pipeline.compiles = "rebuild"  # so that two builds are compared, and not one with itself
+            pipeline.run_jobs()
+            check_published(pipeline, uri)
+        else:
+            credentials = {"AWS_ACCESS_KEY_ID": "an-id-of-this-test", "AWS_SECRET_ACCESS_KEY": "a-secret-of-this-test"}
+            pipeline = open_pipeline(
+                workflow, origin, cache, {**key, "OPENSSI_READ_TOKEN": "a-token-of-this-test"}, credentials
+            )
+            with gitlab_api(pipeline) as variables:
+                pipeline.base = {**pipeline.base, **variables}
+                pipeline.run_jobs()
+            check_published(pipeline, f"{objects.endpoint}/{objects.to.removeprefix('s3://')}")
 
 
 def test_a_program_that_has_a_foreign_secret_for_a_moment_is_noticed(tmp_path: Path) -> None:

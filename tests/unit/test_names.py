@@ -5,23 +5,18 @@ from __future__ import annotations
 import ast
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from functools import cache
 from pathlib import Path
 
+from support.sources import list_imports, parse_source
 from support.tools import ROOT
 
 _SOURCES = sorted((ROOT / "src").rglob("*.py"))
 
 
-@cache
-def _parse(path: Path) -> ast.Module:
-    return ast.parse(path.read_bytes())
-
-
 def _named(kind: type[ast.ClassDef | ast.FunctionDef], paths: Sequence[Path] = _SOURCES) -> Iterator[tuple[str, str]]:
     """Yield (name, place) of the definitions of this kind at the top of each module."""
     for path in paths:
-        for statement in _parse(path).body:
+        for statement in parse_source(path).body:
             if isinstance(statement, kind):
                 yield statement.name, f"{path.relative_to(ROOT)}:{statement.lineno}"
 
@@ -64,7 +59,7 @@ def test_no_import_alias_covers_a_name_up() -> None:
     aliases = [
         f"{path.relative_to(ROOT)}:{node.lineno}: {alias.name} as {alias.asname}"
         for path in [*_SOURCES, ROOT / "tasks.py", *sorted((ROOT / "tests").rglob("*.py"))]
-        for node in ast.walk(_parse(path))
+        for node in list_imports(path)
         if isinstance(node, ast.ImportFrom)
         for alias in node.names
         if alias.asname and node.module != "hypothesis"  # st is the name in its documentation
@@ -96,7 +91,7 @@ def test_a_variable_is_a_noun() -> None:
 
 def _variables(path: Path) -> Iterator[tuple[int, str]]:
     """Yield line and name of each parameter and each assignment of a module."""
-    for node in ast.walk(_parse(path)):
+    for node in ast.walk(parse_source(path)):
         if isinstance(node, ast.arg):
             yield node.lineno, node.arg
         elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):

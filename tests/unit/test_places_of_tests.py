@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
+from support.sources import list_imports
 from support.tools import ROOT
 
 _TESTS = ROOT / "tests"
@@ -46,8 +47,7 @@ def test_helpers_come_from_support_alone() -> None:
     imports = [
         f"{path.relative_to(ROOT)}:{node.lineno}: {name}"
         for path in sorted(_TESTS.rglob("*.py"))
-        for node in ast.walk(ast.parse(path.read_bytes()))
-        if isinstance(node, ast.Import | ast.ImportFrom)
+        for node in list_imports(path)
         for name in ([node.module or ""] if isinstance(node, ast.ImportFrom) else [alias.name for alias in node.names])
         if name.partition(".")[0] in ("tests", "unit", "integration", "boot") or name.rpartition(".")[2] == "conftest"
     ]

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.sources import parse_source
 from support.tools import ROOT
 
 from openssi.cluster import localboot
@@ -122,7 +123,7 @@ def test_a_row_and_data_files_are_all_that_is_touched(project: Project, tmp_path
 
 def _texts(path: Path) -> Iterator[str]:
     """Yield the texts in a module that are not docstrings."""
-    tree = ast.parse(path.read_bytes())
+    tree = parse_source(path)
     docstrings = {id(node.value) for node in ast.walk(tree) if isinstance(node, ast.Expr)}
     for node in ast.walk(tree):
         if isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in docstrings:

@@ -6,12 +6,14 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from support.sources import parse_source
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def programs() -> Iterator[tuple[str, str]]:
     for path in sorted((ROOT / "src").rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in ast.walk(parse_source(path)):
             text = node.value if isinstance(node, ast.Constant) else None
             if isinstance(text, str) and re.search(r"^from openssi", text, re.MULTILINE):
                 yield f"{path.relative_to(ROOT)}:{node.lineno}", text  # type: ignore[attr-defined]

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from debian.deb822 import Deb822, PkgRelation
+from support.sources import list_imports
 
 from openssi_build.lab import disk_image
 
@@ -26,14 +27,12 @@ OPTIONAL = {"python3-lz4"}
 def imports(source: Path) -> Iterator[tuple[str, str]]:
     """Yield each module that the node side imports from elsewhere, in functions too, and the place of the import."""
     for path in sorted(source.rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in list_imports(path):
             if isinstance(node, ast.Import):
                 names = [alias.name for alias in node.names]
-            elif isinstance(node, ast.ImportFrom):
+            else:
                 assert not node.level, f"{path}:{node.lineno}: a relative import"
                 names = [node.module or ""]
-            else:
-                continue
             for name in names:
                 top = name.partition(".")[0]
                 if top not in sys.stdlib_module_names and name.split(".")[0] != "openssi":

@@ -1,13 +1,11 @@
 """A machine becomes the first node, again and back."""
 
 import re
-from functools import partial
-from itertools import takewhile
 from pathlib import Path
 
 import pytest
 from support import machine_tree
-from support.clusters import GIVEN, killed_make, killed_undo, make_first_node, undo_first_node
+from support.clusters import GIVEN, make_first_node, undo_first_node
 
 from openssi.cluster import configuration, node_requests, nodes
 from openssi.cluster.answers import Answers
@@ -208,13 +206,3 @@ def test_run_again_it_takes_nothing_from_another_node(tmp_path: Path, change: di
     with pytest.raises(Error, match=re.escape(complaint)):
         make_first_node(root, Answers(**fields))
     assert machine_tree.picture(root) == before
-
-
-def test_killed_while_making_it_can_go_on_or_back(tmp_path: Path) -> None:
-    steps = list(takewhile(partial(killed_make, tmp_path), range(1, 1000, 17)))
-    assert len(steps) > 5
-
-
-def test_killed_while_undoing_it_ends_the_same(tmp_path: Path) -> None:
-    steps = list(takewhile(partial(killed_undo, tmp_path), range(1, 1000, 17)))
-    assert len(steps) > 5

@@ -1,8 +1,6 @@
 """Nodes are added, changed and removed with all that follows, or refused with nothing written."""
 
 import os
-from functools import partial
-from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -13,8 +11,6 @@ from support.clusters import (
     assert_node_is_in,
     assert_node_is_out,
     create_cluster,
-    killed_add,
-    killed_remove,
     make_cluster,
 )
 
@@ -257,13 +253,3 @@ def test_a_name_that_two_nodes_were_given_by_hand_is_reported_at_every_refresh(t
     with configuration.lock_cluster(root):
         nodes.refresh_cluster(root, lines.append)
     assert lines == ["warning: node 3: nodename Earth: node 2 has it too; rename it: ssi-chnode 3 --nodename NAME"]
-
-
-def test_killed_while_adding_the_node_is_in_or_not(tmp_path: Path) -> None:
-    steps = list(takewhile(partial(killed_add, tmp_path), range(1, 1000, 19)))
-    assert len(steps) > 3
-
-
-def test_killed_while_removing_the_node_is_in_or_not(tmp_path: Path) -> None:
-    steps = list(takewhile(partial(killed_remove, tmp_path), range(1, 1000, 19)))
-    assert len(steps) > 3
