@@ -24,7 +24,7 @@ def place(tmp_path: Path) -> Path:
         "serf": 'echo "$SERF_RPC_AUTH sees all"',
         "systemd-run": 'while :; do case $1 in --*) shift ;; *) break ;; esac; done; "$@" >/dev/null 2>&1 &',
         "systemctl": f'echo "$*" >>{tmp_path}/calls',
-        "record": f"until [ -e {tmp_path}/end ]; do sleep 0.1; done",
+        "record": f"until [ -e {tmp_path}/end ] || [ ! -d {tmp_path} ]; do sleep 0.1; done",
     }
     for name, body in programs.items():
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{body}\n")
