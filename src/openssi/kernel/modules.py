@@ -83,6 +83,7 @@ class Modules:
         self.configuration = configuration
         self.version = directory.name
         self._plain_aliases: dict[str, list[str]] = {}
+        self._paths: dict[str, Path] = {}
         if not (directory / "modules.dep").is_file():
             raise Error(f"{directory}: no modules.dep", hint="is the kernel installed? else: depmod VERSION")
 
@@ -277,7 +278,9 @@ class Modules:
 
     def path(self, name: str) -> Path:
         """Return the file of module ``name``."""
-        return self.directory / self.dependencies[normalize_module_name(name)][0]
+        if name not in self._paths:  # pathlib parses each new one
+            self._paths[name] = self.directory / self.dependencies[normalize_module_name(name)][0]
+        return self._paths[name]
 
     def closure(self, names: Iterable[str], *, without: Iterable[str] = ()) -> list[str]:
         """Return modules ``names`` and all their dependencies, in loading order; the set of ``modprobe --show-depends``.
