@@ -30,3 +30,8 @@ def test_a_qemu_that_refuses_its_arguments_is_an_error_with_its_words(tmp_path: 
         pytest.raises(Error, match="no-such-device"),
     ):
         machine.wait("anything", PATIENCE_S)
+
+
+def test_an_emulated_processor_lacks_the_instruction_that_makes_kernels_panic(tmp_path: Path) -> None:
+    with Machine("bare", [*qemu_command("bare", memory_mib=64, accel="tcg"), "-S"], tmp_path) as machine:
+        assert machine.monitor("qom-get", path="/machine/unattached/device[0]", property="cx16") is False

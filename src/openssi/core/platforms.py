@@ -69,7 +69,8 @@ ARCHITECTURES = {
         # Devices that nothing here uses, and whose drivers udev would load.
         qemu_machine="q35,sata=off,smbus=off,i8042=off",
         # erms: programs copy byte by byte; la57: a fifth level of page tables; smap: each system call ends many blocks; svm: loads kvm.
-        tcg_processor="max,-erms,-la57,-smap,-svm",
+        # cx16: after cmpxchg16b qemu 7.2 may have parts of a register in EFLAGS, and the next interrupt is a double fault.
+        tcg_processor="max,-erms,-la57,-smap,-svm,-cx16",
         console="ttyS0",
         microcode="kernel/x86/microcode",
         uefi_package="ovmf",
