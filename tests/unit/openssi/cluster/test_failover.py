@@ -35,9 +35,9 @@ COPIES = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Cluster:
+def cluster(failover_cluster: Cluster) -> Cluster:
     """Nodes 1 and 2 reach the root's disk, node 3 does not."""
-    return clusters.make_members(tmp_path)
+    return failover_cluster
 
 
 def test_two_nodes_that_vote_are_too_few_and_a_witness_is_the_third(cluster: Cluster) -> None:

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
-from support import clusters
 
 from openssi.cluster import failover, fstab, moved_filesystems, remote_commands
 from openssi.cluster.configuration import Cluster
@@ -18,9 +15,9 @@ LINE = "UUID=d /srv ext4 defaults,chard,node=1:2,nosuid 0 2"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Cluster:
+def cluster(failover_cluster: Cluster) -> Cluster:
     """Nodes 1 and 2 can serve the root."""
-    cluster = clusters.make_members(tmp_path)
+    cluster = failover_cluster
     (cluster.root / "srv").mkdir(exist_ok=True)
     (cluster.root / "etc/fstab").write_text(f"{LINE}\n")
     return cluster

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 
 import pytest
-from support import clusters
 from support.tools import ROOT
 
 from openssi.cluster import configuration, failover, failover_settings, nodes, remote_commands, root_copies
@@ -21,9 +19,9 @@ BOTH = ("1:/dev/sda1:/dev/sda2", "earth:/dev/sdb1:/dev/sdb2")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Cluster:
+def cluster(failover_cluster: Cluster) -> Cluster:
     """Nodes 1 and 2 may serve the root, node 3 votes."""
-    return clusters.make_members(tmp_path)
+    return failover_cluster
 
 
 @pytest.fixture
