@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import tomllib
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 def keep_comments(path: Path, text: str) -> str:
     """Return the text of the file ``path`` with the values of the TOML ``text``; ``text`` itself if the file is missing or damaged.
 
-    A comment belongs to the table in which it stands, and is removed with that one.
+    A comment belongs to the table in which it stands, and is removed when that one is changed or removed.
     """
     values = tomllib.loads(text)
     try:
@@ -18,7 +19,7 @@ def keep_comments(path: Path, text: str) -> str:
         old_values = tomllib.loads(old_text)
     except (FileNotFoundError, UnicodeDecodeError, tomllib.TOMLDecodeError):
         return text
-    if old_values == values:
+    if _has_values(old_text, values):
         return old_text
     import tomlkit  # 30 ms that only a change pays
     from tomlkit.items import AoT
@@ -39,6 +40,7 @@ def keep_comments(path: Path, text: str) -> str:
 def _has_values(text: str, values: dict[str, object]) -> bool:
     """Return True if ``text`` has exactly ``values``: the values count more than the comments."""
     try:
-        return tomllib.loads(text) == values
+        # As JSON: Python takes 0 for false.
+        return len({json.dumps(table, sort_keys=True, default=str) for table in (tomllib.loads(text), values)}) == 1
     except tomllib.TOMLDecodeError:
         return False

@@ -45,7 +45,7 @@ def test_a_file_in_another_layout_and_without_its_last_newline_keeps_them_too(ol
     assert "# ask Ann\n" in result
 
 
-@pytest.mark.parametrize("content", [None, b"on = ", b"\xff"])
+@pytest.mark.parametrize("content", [None, b"on = ", b"\xff", FILE.replace("true", "1").encode()])
 def test_a_missing_or_damaged_file_is_written_whole(content: bytes | None, tmp_path: Path) -> None:
     if content is not None:
         (tmp_path / "file").write_bytes(content)
