@@ -87,6 +87,11 @@ def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monke
     assert dry_run("rotate") == [signs]
     keys.rotate_keys(read(tree))
     assert dry_run("rotate", finish=True) == [f"~ {old}: retired"]
+    (tree / "out/keys/gnupg").rename(tree / "away")
+    for action in ("export", "rotate"):
+        with pytest.raises(Error, match="no keyring at"):
+            dry_run(action, finish=True)
+    (tree / "away").rename(tree / "out/keys/gnupg")
     # The same with the keys in the variable of a CI job.
     with signers.open_signer(read(tree).settings.signing, tree) as signer:
         one, both = signer.secret_keys([old]), signer.secret_keys()

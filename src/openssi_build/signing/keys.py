@@ -69,7 +69,7 @@ def manage_keys(
 ) -> None:
     """Carry out ``action`` (list, make, export, rotate, standby or revoke) and print the result; Error names an unknown one.
 
-    With ``dry_run`` it makes the same checks, and prints the keys that would be added, ended or changed.
+    With ``dry_run`` it checks settings and keys, and prints the keys that would be added, ended or changed.
     """
     if as_json and action != "list":
         raise Error(f"inv keys {action}: --json goes with the list alone", hint="inv keys --json")
@@ -77,7 +77,8 @@ def manage_keys(
         print_keys(project, as_json=as_json)
     elif action == "make" and dry_run:
         _require_no_keys(project.settings.signing)
-        project.say(_list_changes({}, (_SIGNS, _STANDBY), name, expires, algorithm))
+        states = {"the development key": "retired"} if _has_development_snapshots(project) else {}
+        project.say(_list_changes(states, (_SIGNS, _STANDBY), name, expires, algorithm))
     elif action == "make":
         fingerprint = make_signing_key(project, name=name, expires=expires, algorithm=algorithm)
         project.say(f"{fingerprint} signs from now on (openssi.toml); keep a copy: inv keys export --secret")
@@ -149,7 +150,7 @@ def make_signing_key(project: Project, *, name: str = "", expires: str = "3y", a
     fingerprint = _generate_key(project, project.root / where.expanduser(), name, expires, algorithm)
     carry = [*settings.signing.carry, _make_standby_key(project, name, algorithm)]
     retired = {}
-    if project.repo.exists() and (project.root / signers.DEVELOPMENT_KEY).exists():  # its snapshots stay
+    if _has_development_snapshots(project):  # its snapshots stay
         with signers.open_unchecked_signer(settings.signing, project.root) as signer:
             retired["retired"] = [
                 *settings.signing.retired,
@@ -157,6 +158,10 @@ def make_signing_key(project: Project, *, name: str = "", expires: str = "3y", a
             ]
     edit_settings(project.root, "signing", {"keys": [fingerprint], "home": str(where), "carry": carry, **retired})
     return fingerprint
+
+
+def _has_development_snapshots(project: Project) -> bool:
+    return project.repo.exists() and (project.root / signers.DEVELOPMENT_KEY).exists()
 
 
 def _require_no_keys(settings: SigningSettings) -> None:
@@ -249,9 +254,9 @@ def export_keys(project: Project, output: str = "", *, secret: bool = False, dry
         raise Error(f"{path.parent}: {reason}", hint="--output is the file to write")
     if path.is_dir():
         raise Error(f"{path}: Is a directory", hint="--output is the file to write")
-    if dry_run:
-        return path
     with signers.open_signer(project.settings.signing, project.root) as signer:
+        if dry_run:
+            return path
         if secret:
             files.write_file(path, signer.secret_keys(), mode=0o600)
         else:
@@ -289,9 +294,9 @@ def rotate_keys(
                 "openssi.toml: [signing] keys: one key signs: no rotation is under way",
                 hint="inv keys rotate begins one",
             )
-        if dry_run:
-            return _list_changes(dict.fromkeys(keys[:-1], "retired"), (), name, expires, algorithm)
         with signers.open_unchecked_signer(settings.signing, root) as signer:
+            if dry_run:
+                return _list_changes(dict.fromkeys(keys[:-1], "retired"), (), name, expires, algorithm)
             retired = [*settings.signing.retired, *_export_retired(root, signer, signer.fingerprints[:-1])]
         edit_settings(root, "signing", {"keys": [keys[-1]], "retired": retired})
         return f"from the next publish on {keys[-1]} signs alone; {_RETIRED}"
