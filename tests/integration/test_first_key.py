@@ -39,8 +39,9 @@ def test_a_checkout_without_secrets_pulls_a_repository_that_began_as_a_trial(
     monkeypatch.setattr(build, "STEPS", [build.BuildStep("packages", "1 s", add_package), publish])
     project = Project(tmp_path, tmp_path / "cache", load_settings(tmp_path))
     build.build_repository(project)
-    fingerprint = keys.make_signing_key(project)
+    keys.manage_keys(project, "make")
     project = replace(project, settings=load_settings(tmp_path))
+    (fingerprint,) = project.settings.signing.keys
     build.build_repository(project)
     set_by_hand = replace(project.settings, signing=replace(project.settings.signing, retired=()))
     with pytest.raises(Error, match=r"snapshots/1/InRelease: signed by the development key: no other checkout"):

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from fnmatch import fnmatch
 from pathlib import Path
+from typing import Any
 
 import pytest
 from support.gpg_signer import read_signed_file
@@ -48,6 +49,18 @@ def read(tree: Path) -> Project:
     return Project(tree, tree / "cache", load_settings(tree))
 
 
+def change_keys(tree: Path, action: str, **options: Any) -> str:
+    """Run `inv keys` and return its last line, the next step."""
+    lines: list[str] = []
+    keys.manage_keys(replace(read(tree), say=lines.append), action, **options)
+    return lines[-1]
+
+
+def make_key(tree: Path, **options: str) -> str:
+    change_keys(tree, "make", **options)
+    return read(tree).settings.signing.keys[0]
+
+
 def signing_keys_of(tree: Path) -> tuple[str, ...]:
     with signers.open_signer(read(tree).settings.signing, tree) as signer:
         (tree / "InRelease").write_bytes(signer.clearsign(RELEASE, int(time.time())))
@@ -77,7 +90,7 @@ def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monke
     (tree / "packaging").mkdir()
     signs, standby = "+ a key of ed25519, expires 3y: signs", "+ a key of ed25519, expires never: standby"
     assert dry_run("make") == [signs, standby]
-    old = keys.make_signing_key(read(tree))
+    old = make_key(tree)
     second = Path(read(tree).settings.signing.carry[0]).stem
     with pytest.raises(Error, match="keys are set already"):
         dry_run("make")
@@ -85,7 +98,7 @@ def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monke
     assert dry_run("standby") == [f"~ {second}: revoked", standby]
     assert dry_run("revoke") == [f"~ {old}: revoked", f"~ {second}: signs", standby]
     assert dry_run("rotate") == [signs]
-    keys.rotate_keys(read(tree))
+    change_keys(tree, "rotate")
     assert dry_run("rotate", finish=True) == [f"~ {old}: retired"]
     (tree / "out/keys/gnupg").rename(tree / "away")
     for action in ("export", "rotate"):
@@ -104,16 +117,16 @@ def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monke
 
 def test_a_rotation_goes_from_the_old_key_by_both_to_the_new(tree: Path) -> None:
     before = (tree / "openssi.toml").read_text()
-    old = keys.make_signing_key(read(tree), expires="5y")
+    old = make_key(tree, expires="5y")
     assert signing_keys_of(tree) == (old,)
-    next_step = keys.rotate_keys(read(tree), algorithm="rsa3072", expires="never")
+    next_step = change_keys(tree, "rotate", algorithm="rsa3072", expires="never")
     assert "inv keys rotate --finish" in next_step
     assert len(signing_keys_of(tree)) == 2
     assert signing_keys_of(tree)[0] == old
     (tree / "both").write_bytes((tree / "InRelease").read_bytes())
     with pytest.raises(Error, match="a rotation is under way"):
-        keys.rotate_keys(read(tree))
-    keys.rotate_keys(read(tree), finish=True)
+        change_keys(tree, "rotate")
+    change_keys(tree, "rotate", finish=True)
     (new,) = signing_keys_of(tree)
     assert new != old
     # The old key signs no more, and clients trust it no more; `inv pull` still knows it.
@@ -127,9 +140,9 @@ def test_a_rotation_goes_from_the_old_key_by_both_to_the_new(tree: Path) -> None
         read_signed_file(tree / "InRelease", tree / f"packaging/keys/{old}.gpg")
     read_signed_file(tree / "both", tree / f"packaging/keys/{old}.gpg")
     with pytest.raises(Error, match="no rotation is under way"):
-        keys.rotate_keys(read(tree), finish=True)
+        change_keys(tree, "rotate", finish=True)
     with pytest.raises(Error, match="keys are set already"):
-        keys.make_signing_key(read(tree))
+        make_key(tree)
     # Nothing but four lines of the table has changed.
     lines = zip(before.splitlines(), (tree / "openssi.toml").read_text().splitlines(), strict=True)
     assert [one.split()[:2] for one, other in lines if one != other] == [
@@ -142,7 +155,7 @@ def test_the_keys_of_a_ci_secret_are_rotated_by_a_file(tree: Path, monkeypatch: 
     with gpg.GpgHome() as home:
         old = home.generate("CI <ci@example.org>", expires="0", date=1_700_000_000)
         monkeypatch.setenv("OPENSSI_SIGNING_KEY", home.export_secret(old).decode())
-    next_step = keys.rotate_keys(read(tree))
+    next_step = change_keys(tree, "rotate")
     secret = tree / "out/keys/rotated.asc"
     assert str(secret) in next_step
     assert secret.stat().st_mode & 0o777 == 0o600
@@ -150,7 +163,7 @@ def test_the_keys_of_a_ci_secret_are_rotated_by_a_file(tree: Path, monkeypatch: 
     both = signing_keys_of(tree)
     assert len(both) == 2
     assert old in both
-    keys.rotate_keys(read(tree), finish=True)
+    change_keys(tree, "rotate", finish=True)
     assert read(tree).settings.signing == SigningSettings(retired=(f"packaging/keys/{old}.gpg",))
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", secret.read_text())
     assert set(signing_keys_of(tree)) == set(both) - {old}
@@ -158,7 +171,7 @@ def test_the_keys_of_a_ci_secret_are_rotated_by_a_file(tree: Path, monkeypatch: 
 
 
 def test_the_standby_key_signs_once_the_others_are_revoked(tree: Path) -> None:
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     signing_keys_of(tree)
     clients = (tree / "keyring.gpg").read_bytes()  # as it was before the bad day
     (standby,) = set(keyrings.read_fingerprints(clients, "clients")) - {made}
@@ -167,11 +180,11 @@ def test_the_standby_key_signs_once_the_others_are_revoked(tree: Path) -> None:
     moved = secret.rename(tree / "stick")
     before = (tree / "openssi.toml").read_bytes()
     with pytest.raises(Error, match=rf"{secret}: the standby key is not there \(copy it back from where you keep it\)"):
-        keys.revoke_keys(read(tree))
+        change_keys(tree, "revoke")
     assert (tree / "openssi.toml").read_bytes() == before
     moved.rename(secret)
     shutil.rmtree(tree / "out/keys/gnupg")  # lost with its machine: only its public half and its certificate are left
-    assert f"{standby} signs from now on" in keys.revoke_keys(read(tree))
+    assert f"{standby} signs from now on" in change_keys(tree, "revoke")
     assert signing_keys_of(tree) == (standby,)
     (tree / "clients.gpg").write_bytes(clients)
     read_signed_file(tree / "InRelease", tree / "clients.gpg")
@@ -191,7 +204,7 @@ def test_the_standby_key_signs_once_the_others_are_revoked(tree: Path) -> None:
 
 def sign_with_subkey(tree: Path) -> str:
     """Make a key and let a subkey sign in its place; return the fingerprint of the key."""
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     with gpg.GpgHome(tree / "out/keys/gnupg") as home:
         words = ("--quick-add-key", made, "ed25519", "sign", "3y")
         run.run(home.command(*gpg.LOOPBACK, *words), input=b"\n", timeout=gpg.TIMEOUT)
@@ -220,28 +233,28 @@ def test_a_subkey_that_signs_is_revoked_with_its_key(tree: Path) -> None:
     elsewhere = certificate.rename(tree / "certificate")
     command = f"gpg --homedir {tree}/out/keys/gnupg --output {certificate} --generate-revocation {made}"
     with pytest.raises(Error, match=re.escape(f"{certificate}: no such file ({command})")):
-        keys.revoke_keys(read(tree))
+        change_keys(tree, "revoke")
     elsewhere.rename(certificate)
-    keys.revoke_keys(read(tree))
+    change_keys(tree, "revoke")
     assert made not in signing_keys_of(tree)
     assert read(tree).settings.signing.revoked == (f"packaging/keys/{made}.gpg",)
 
 
 def test_nothing_is_revoked_while_another_key_is_in_the_place_of_the_standby_key(tree: Path) -> None:
-    keys.make_signing_key(read(tree))
+    make_key(tree)
     (standby,) = (tree / "out/keys").glob("standby-*.asc")
     with gpg.GpgHome() as home:
         standby.write_bytes(home.export_secret(home.generate("Other <other@example.org>", expires="0")))
     before = picture(tree)
     with pytest.raises(Error, match=rf"{standby}: no secret key \w+ \(copy it back from where you keep it\)"):
-        keys.revoke_keys(read(tree))
+        change_keys(tree, "revoke")
     assert picture(tree) == before
 
 
 def test_a_lost_standby_key_is_replaced(tree: Path) -> None:
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     (lost,) = (tree / "out/keys").glob("standby-*.asc")
-    keys.replace_standby_key(read(tree))
+    change_keys(tree, "standby")
     assert signing_keys_of(tree) == (made,)
     (carried,) = read(tree).settings.signing.carry
     assert Path(carried).stem not in lost.name
@@ -252,8 +265,8 @@ def test_a_lost_standby_key_is_replaced(tree: Path) -> None:
 def test_the_keyring_package_has_the_revoked_keys_with_their_revocations(
     tree: Path, root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    keys.make_signing_key(read(tree))
-    keys.replace_standby_key(read(tree))
+    make_key(tree)
+    change_keys(tree, "standby")
     generated: dict[str, bytes] = {}
     monkeypatch.setattr(
         source_package, "build_source_package", lambda _project, files, _log: generated.update(files) or []
@@ -270,10 +283,10 @@ def test_the_keyring_package_has_the_revoked_keys_with_their_revocations(
 
 
 def test_the_keys_of_a_ci_secret_are_revoked_without_a_keyring(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", keys.export_keys(read(tree), secret=True).read_text())
     edit_settings(tree, "signing", {"keys": []})
-    next_step = keys.revoke_keys(read(tree))
+    next_step = change_keys(tree, "revoke")
     (name,) = re.findall(r"set \$OPENSSI_SIGNING_KEY to the content of (\S+),", next_step)
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", Path(name).read_text())
     assert made not in signing_keys_of(tree)
@@ -286,17 +299,17 @@ def test_the_keyring_is_left_alone_while_the_keys_of_a_variable_sign(
     refused = pytest.raises(Error, match=r"\$OPENSSI_SIGNING_KEY: its keys sign, .* \(unset OPENSSI_SIGNING_KEY\)")
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", "a key")
     with refused:
-        keys.make_signing_key(read(tree))
+        make_key(tree)
     edit_settings(tree, "signing", {"keys": ["A" * 40]})
     before = picture(tree)
-    for change in (keys.rotate_keys, keys.revoke_keys):
+    for action in ("rotate", "revoke"):
         with refused:
-            change(read(tree))
+            change_keys(tree, action)
     assert picture(tree) == before
 
 
 def test_keys_are_exported_public_for_clients_and_secret_for_ci(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     armored = keys.export_keys(read(tree))
     binary = keys.export_keys(read(tree), str(tree / "some.gpg"))
     secret = keys.export_keys(read(tree), secret=True)
@@ -315,7 +328,7 @@ def test_keys_are_exported_public_for_clients_and_secret_for_ci(tree: Path, monk
 def test_a_secret_key_is_exported_into_no_directory_that_is_not_there_and_is_closed_from_its_first_byte(
     tree: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    keys.make_signing_key(read(tree))
+    make_key(tree)
     with pytest.raises(Error, match=r"none/such: no such directory \(--output"):
         keys.export_keys(read(tree), str(tree / "none/such/key.asc"), secret=True)
     assert not (tree / "none").exists()
@@ -334,7 +347,7 @@ def test_a_secret_key_is_exported_into_no_directory_that_is_not_there_and_is_clo
 
 def test_a_passphrase_protects_what_is_made_and_exported(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OPENSSI_SIGNING_PASSPHRASE", "correct horse")
-    made = keys.make_signing_key(read(tree))
+    made = make_key(tree)
     assert signing_keys_of(tree) == (made,)
     secret = keys.export_keys(read(tree), secret=True).read_text()
     (tree / "openssi.toml").write_text("")
@@ -356,7 +369,7 @@ def test_a_passphrase_protects_what_is_made_and_exported(tree: Path, monkeypatch
 )
 def test_a_key_that_would_not_last_is_not_made(tree: Path, words: dict[str, str], error: str) -> None:
     with pytest.raises(Error, match=error):
-        keys.make_signing_key(read(tree), **words)
+        make_key(tree, **words)
     assert not (tree / "out").exists()
 
 
@@ -376,19 +389,19 @@ def test_an_expired_key_signs_no_more_even_for_the_past(tree: Path, monkeypatch:
 
 
 def test_a_rotation_ends_though_the_old_key_has_expired_meanwhile(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    new = keys.make_signing_key(read(tree))
+    new = make_key(tree)
     with gpg.GpgHome(tree / "out/keys/gnupg") as home:
         old = home.generate("Old <old@example.org>", expires="10d", date=1_700_000_000)
         both = (home.export_secret(old) + home.export_secret(new)).decode()
     edit_settings(tree, "signing", {"keys": [old, new]})
     with pytest.raises(Error, match=rf"{old}: the key expired on 2023-11-24 \(inv keys rotate --finish\)"):
         signing_keys_of(tree)
-    keys.rotate_keys(read(tree), finish=True)
+    change_keys(tree, "rotate", finish=True)
     assert signing_keys_of(tree) == (new,)
     # the keys of a CI secret
     edit_settings(tree, "signing", {"keys": [], "retired": []})
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", both)
-    keys.rotate_keys(read(tree), finish=True)
+    change_keys(tree, "rotate", finish=True)
     monkeypatch.setenv("OPENSSI_SIGNING_KEY", (tree / "out/keys/rotated.asc").read_text())
     assert signing_keys_of(tree) == (new,)
 
@@ -418,7 +431,7 @@ def test_the_list_says_who_signs_until_when_and_what_apt_thinks(
     tree: Path, cache: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     needs("mmdebstrap")
-    made = keys.make_signing_key(read(tree), name="Us <us@example.org>", expires="60d")
+    made = make_key(tree, name="Us <us@example.org>", expires="60d")
     lines: list[str] = []
     keys.print_keys(replace(read(tree), cache=cache, say=lines.append))
     (row,) = (line for line in capsys.readouterr().out.splitlines() if made in line)
@@ -439,7 +452,7 @@ def test_nothing_secret_is_in_the_arguments_of_gpg(
 ) -> None:
     monkeypatch.setenv("OPENSSI_SIGNING_PASSPHRASE", "correct horse")
     caplog.set_level("DEBUG", logger=run.log.name)
-    keys.make_signing_key(read(tree))
+    make_key(tree)
     signing_keys_of(tree)
     keys.export_keys(read(tree), secret=True)
     assert "gpg" in caplog.text
