@@ -15,7 +15,7 @@ _MEMORY = Path("/dev/shm")
 
 @pytest.fixture
 def tmp_path(request: pytest.FixtureRequest) -> Iterator[Path]:
-    """As pytest's, but in memory where programs may run from there: on a disk the unit tests take nearly twice as long.
+    """As pytest's, but in memory where programs may run from there: on a disk the unit tests take longer.
 
     The directory of a failed test stays.
     """

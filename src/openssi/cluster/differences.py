@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import dataclasses
-import difflib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -18,18 +17,12 @@ from openssi.cluster.kernel_choice import KernelSettings
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
+from openssi.core.unified_diff import text_difference
 from openssi.netboot import dhcp
 from openssi.netboot.kernel_images import find_kernel_images
 from openssi.netboot.sync import TftpChanges
 
 _OTHERS_MAY_READ = 0o044
-
-
-def text_difference(path: str, old: str | None, new: str) -> list[str]:
-    """Return the unified diff of the file /``path``; None for ``old``: there is no such file yet."""
-    before = "/dev/null" if old is None else f"/{path}"
-    lines = difflib.unified_diff((old or "").splitlines(), new.splitlines(), before, f"/{path}", lineterm="", n=1)
-    return [line.encode(errors="replace").decode() for line in lines]
 
 
 def settings_difference(root: Path, path: str, text: str) -> list[str]:

@@ -20,6 +20,7 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi.core.unified_diff import text_difference
 from openssi.cvip import port_weights
 
 _NO_RULE = "only where systemd has it enabled on the init node"
@@ -113,7 +114,7 @@ def _print_difference(root: Path, name: str, scope: str | None, *, now: bool) ->
     text = path.read_text(errors="replace") if path.exists() else None
     services.parse_services(text or "", f"/{services.OWN}")
     new = services.put_rule(text or "", name, scope)
-    print("\n".join(differences.text_difference(services.OWN, text, new) or ["nothing changes"]))
+    print("\n".join(text_difference(services.OWN, text, new) or ["nothing changes"]))
     if now:
         rule = (
             services.ServiceRule(name, scope, f"/{services.OWN}")

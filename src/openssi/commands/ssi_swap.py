@@ -10,12 +10,12 @@ from typing import Any
 
 from openssi.cluster import clustertab, configuration, fstab, remote_commands
 from openssi.cluster.derived_files import read_text_or_empty
-from openssi.cluster.differences import text_difference
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files, prompt, run
 from openssi.core.errors import Error
 from openssi.core.prompt import Console
+from openssi.core.unified_diff import text_difference
 
 
 def _parser() -> Parser:

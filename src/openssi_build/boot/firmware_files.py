@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from debian.debfile import DebFile
 
-from openssi.cluster.differences import text_difference
 from openssi.core import files
 from openssi.core.run import output, run
+from openssi.core.unified_diff import text_difference
 from openssi.kernel.firmware import FILES, SUFFIXES
 from openssi_build.project import Project
 from openssi_build.upstream.apt import Apt
