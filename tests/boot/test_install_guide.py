@@ -258,8 +258,6 @@ def test_both_nodes_see_the_same_cluster_and_the_same_files(walk: Tour) -> None:
     assert "written on one" in walk.lines("cat /srv/shared", on=2)
     walk.ok("echo written on two >/srv/back", on=2)
     assert "written on two" in walk.lines("cat /srv/back")
-    walk.ok("su - alice -c 'echo from two >file'", on=2)
-    assert "from two" in walk.lines("cat /home/alice/file")
     assert "node1" in walk.lines("cat /etc/nodename")
     assert "beta" in walk.lines("cat /etc/nodename", on=2)
     ids = [re.findall(r"^[0-9a-f]{32}$", walk.ok("cat /etc/machine-id", on=number), re.MULTILINE) for number in (1, 2)]
@@ -316,7 +314,8 @@ def test_3_6_onnode_keeps_user_directory_status_and_input(walk: Tour) -> None:
     assert status == 7
     assert "/srv" in walk.lines("(cd /srv && onnode 2 pwd)")
     assert "through" in walk.lines("echo through | onnode 2 cat")
-    assert "alice" in walk.lines("su - alice -c 'onnode 2 id -un'")
+    assert "alice" in walk.lines("su - alice -c 'onnode 2 id -un && onnode 2 cp /etc/nodename .'")
+    assert "beta" in walk.lines("cat /home/alice/nodename")
     assert {"beta", "node1"} <= set(walk.lines("onall -b hostname"))
     assert re.search(r"^ +2 ", walk.ok("ps --node all -C systemd"), re.MULTILINE)
     assert "(ED25519)" in walk.ok("ssi-rotate-keys")

@@ -197,6 +197,7 @@ def test_what_the_power_cut_left_undone_is_done_by_the_next_run(
     starts(server, disk, uefi(server.directory), NEWER)
 
 
+@pytest.mark.exhaustive  # the walk starts a BIOS machine from its disk, and a UEFI machine loses its power above
 def test_a_bios_machine_starts_from_its_own_disk_also_after_a_power_cut(
     maker: Maker, server: BootServer, tmp_path: Path
 ) -> None:

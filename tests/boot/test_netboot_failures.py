@@ -97,7 +97,7 @@ def too_long_to_arrive(path: Path) -> Iterator[None]:
         os.truncate(path, size)
 
 
-@pytest.mark.parametrize("name", exhaustive_except(WAYS, "grub", "ipxe"))
+@pytest.mark.parametrize("name", exhaustive_except(WAYS, "ipxe"))
 def test_a_missing_kernel_is_reported_and_requested_again(
     name: str, served: NetbootDirectory, server: BootServer
 ) -> None:

@@ -40,6 +40,7 @@ def test_lpxelinux_takes_all_by_http_on_the_second_card_of_a_node_with_two_switc
     assert "vmlinuz" not in server.log.read_text()
 
 
+@pytest.mark.exhaustive  # steps 3.3 and 3.4 of the walk, with another card
 def test_a_machine_without_entry_says_its_address_and_goes_on_when_it_is_added(
     served: NetbootDirectory, server: BootServer
 ) -> None:

@@ -219,7 +219,6 @@ endpoint = "{objects.endpoint}"
             credentials = {"OPENSSI_SSH_KEY": ssh.identity.read_text()}
             credentials["OPENSSI_SSH_KNOWN_HOSTS"] = ssh.known_hosts.read_text()
             pipeline = open_pipeline(workflow, origin, cache, key, credentials)
-            pipeline.compiles = "rebuild"  # so that two builds are compared, and not one with itself
             pipeline.run_jobs()
             check_published(pipeline, uri)
         else:
@@ -227,6 +226,8 @@ endpoint = "{objects.endpoint}"
             pipeline = open_pipeline(
                 workflow, origin, cache, {**key, "OPENSSI_READ_TOKEN": "a-token-of-this-test"}, credentials
             )
+            # So that two builds are compared, and not one with itself. Without --exhaustive, test_rebuild.py compares them.
+            pipeline.compiles = "rebuild"
             with gitlab_api(pipeline) as variables:
                 pipeline.base = {**pipeline.base, **variables}
                 pipeline.run_jobs()
