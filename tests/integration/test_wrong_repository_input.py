@@ -148,7 +148,8 @@ def snapshot(record: str | None) -> Callable[[Path], None]:
         ("keys make --expires 2020-01-01", nothing, "--expires 2020-01-01: " + EXPIRES),
         ("keys make --expires 2039-02-30", nothing, "--expires 2039-02-30: " + EXPIRES),
         ("keys make --name=a\nb", nothing, r"--name 'a\nb': expected one line of text"),
-        ("keys make", settings('[signing]\nhome = "text"\n'), "{top}/text: File exists (set 'home' of [signing] to a directory)"),
+        ("keys make", settings('[signing]\nhome = "text"\n'), "{top}/text: not a directory (set 'home' of [signing] to a directory)"),
+        ("keys make --dry-run", settings('[signing]\nhome = "text/in"\n'), "{top}/text: not a directory (set 'home' of [signing] to"),
         ("keys make", settings(f'[signing]\nkeys = ["{KEY}"]\n'), "openssi.toml: [signing] keys: keys are set already (inv keys"),
         ("keys list", settings(f'[signing]\nkeys = ["{KEY}"]\nhome = "no"\n'), "openssi.toml: [signing] keys: no keyring at {top}/no (set 'home'"),
         (

@@ -1,4 +1,4 @@
-"""Changes of the keys that sign the repository: each is planned, with all checks and no write, and then printed or applied."""
+"""Changes of the keys that sign the repository: each is checked and planned, and then printed or applied."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ _PUBLISH = (
 
 @dataclass(frozen=True)
 class KeyChange:
-    """The next ``states`` of keys by fingerprint, and the ``uses`` of the new keys. ``apply`` returns the user's next step."""
+    """The next ``states`` of keys by their names, and the ``uses`` of the new keys.
+
+    ``apply`` carries the change out and returns the user's next step.
+    """
 
     states: Mapping[str, str]
     uses: Sequence[str]
@@ -54,6 +57,7 @@ def plan_first_keys(project: Project, request: KeyRequest) -> KeyChange:
         )
     _require_no_variable(settings)
     home = settings.home or _HOME
+    new_keys.check_keyring_directory(project.root / home.expanduser())
     # Snapshots that the development key has signed stay.
     development = project.repo.exists() and (project.root / signers.DEVELOPMENT_KEY).exists()
 
@@ -108,14 +112,19 @@ def plan_end_of_rotation(project: Project) -> KeyChange:
         return f"from the next publish on {settings.keys[-1]} signs alone; {_RETIRED}"
 
     def end_in_variable() -> str:
+        next_step = _write_variable(project, [newest])
         edit_settings(project.root, "signing", {"retired": _retire(project, newest)})
-        return f"{_write_variable(project, [newest])}; {newest} signs alone from then on; {_RETIRED}"
+        return f"{next_step}; {newest} signs alone from then on; {_RETIRED}"
 
-    return KeyChange(dict.fromkeys(old_keys, "retired"), (), end_in_keyring if settings.keys else end_in_variable)
+    return KeyChange(
+        dict.fromkeys(settings.keys[:-1] or old_keys, "retired"),
+        (),
+        end_in_keyring if settings.keys else end_in_variable,
+    )
 
 
 def _list_signing_keys(project: Project) -> Sequence[str]:
-    """Return the primary keys that sign, the oldest first; Error when one is missing, or the development key signs."""
+    """Return the primary keys that sign, in the order of [signing] keys or else of their age; Error when one is missing, or the development key signs."""
     settings = project.settings.signing
     if signers.signs_with_development_key(settings):
         raise Error(
@@ -179,6 +188,9 @@ def plan_revocation(project: Project, request: KeyRequest) -> KeyChange:
     """
     settings = project.settings.signing
     lost = _find_lost_keys(settings, project.root)
+    home = signers.find_keyring_home(settings, project.root)
+    if settings.keys:
+        new_keys.check_keyring_directory(home)
     standby, entry = _take_standby_key(project)
     path = new_keys.standby_path(project, standby)
     revocations = _read_revocations(project, lost)
@@ -186,7 +198,6 @@ def plan_revocation(project: Project, request: KeyRequest) -> KeyChange:
     def apply() -> str:
         values = {"revoked": _write_revocations(project, revocations)}
         if settings.keys:
-            home = signers.find_keyring_home(settings, project.root)
             new_keys.make_keyring_directory(home)
             with signers.open_keyring(home, project.root) as keyring:
                 keyring.receive(path.read_bytes(), str(path))

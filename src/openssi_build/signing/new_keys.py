@@ -16,6 +16,7 @@ from openssi_build.signing.gpg import GpgHome
 
 # Accepted by apt's policy for years to come, and supported by gpg.
 _ALGORITHMS = ("ed25519", "nistp256", "nistp384", "nistp521", "rsa3072", "rsa4096")
+_SET_HOME = "set 'home' of [signing] to a directory"
 
 
 @dataclass(frozen=True)
@@ -54,12 +55,19 @@ def make_keyring_key(project: Project, directory: Path, request: KeyRequest) -> 
         return _make_key(project, home, request)
 
 
+def check_keyring_directory(directory: Path) -> None:
+    """Raise Error if a file is in the place of the keyring ``directory``, or of a directory above it."""
+    existing = next(path for path in (directory, *directory.parents) if path.exists())
+    if not existing.is_dir():
+        raise Error(f"{existing}: not a directory", hint=_SET_HOME)
+
+
 def make_keyring_directory(directory: Path) -> None:
     """Make the directory of a keyring for its owner alone, unless it is there; Error when that fails."""
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as problem:
-        raise Error(f"{directory}: {problem.strerror}", hint="set 'home' of [signing] to a directory") from None
+        raise Error(f"{directory}: {problem.strerror}", hint=_SET_HOME) from None
 
 
 def make_exported_key(project: Project, request: KeyRequest) -> tuple[str, bytes]:
