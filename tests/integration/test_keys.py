@@ -68,6 +68,16 @@ def signing_keys_of(tree: Path) -> tuple[str, ...]:
         return signer.fingerprints
 
 
+def test_a_rotation_names_the_copies_of_the_keys_that_ci_has(tree: Path) -> None:
+    make_key(tree)
+    edit_settings(tree, "signing", {"keyring": "signing.asc"})
+    lines: list[str] = []
+    keys.manage_keys(replace(read(tree), say=lines.append), "rotate")
+    public = "before the next build: inv keys export --output signing.asc, and commit it"
+    assert lines[1:] == [public, "a job that signs needs the new key in $OPENSSI_SIGNING_KEY: inv keys export --secret"]
+    assert change_keys(tree, "rotate", finish=True) == public
+
+
 def test_a_dry_run_names_the_keys_that_change_and_changes_none(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def dry_run(action: str, *, finish: bool = False, output: str = "") -> list[str]:
         def own_files() -> Picture:  # gpg's agent has sockets and locks in the keyring

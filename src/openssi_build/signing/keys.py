@@ -17,6 +17,7 @@ from openssi_build.project import Project
 from openssi_build.settings import DAY_S
 from openssi_build.signing import gpg, key_changes, policy, signers
 from openssi_build.signing.gpg import PublicKey
+from openssi_build.signing.key_changes import KeyChange
 from openssi_build.signing.new_keys import KeyRequest
 from openssi_build.signing.signers import GpgSigner
 
@@ -74,10 +75,22 @@ def manage_keys(
         ends = finish and action == "rotate"
         change = key_changes.plan_end_of_rotation(project) if ends else _PLANS[action](project, request)
         project.say(change.describe(request) if dry_run else change.apply())
+        if not dry_run:
+            _name_stale_copies(project, change)
     else:
         raise Error(
             f"inv keys {action}: expected list, make, export, rotate, standby or revoke", hint="inv --help keys"
         )
+
+
+def _name_stale_copies(project: Project, change: KeyChange) -> None:
+    """Say which copies of the keys, by which CI builds and signs, ``change`` has made old."""
+    settings = project.settings.signing
+    if settings.keyring is None:
+        return
+    project.say(f"before the next build: inv keys export --output {settings.keyring}, and commit it")
+    if settings.keys and key_changes.SIGNS in (*change.uses, *change.states.values()):
+        project.say(f"a job that signs needs the new key in ${settings.key_variable}: inv keys export --secret")
 
 
 def print_keys(project: Project, *, as_json: bool = False) -> None:
