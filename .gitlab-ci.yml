@@ -66,7 +66,7 @@ trial:
   rules:
     - if: $CI_COMMIT_TAG == null
   script:
-    - ./inv build-repo --strict
+    - ./inv build-repo --strict --development-key
   artifacts:
     name: repository
     paths: [out/repo]

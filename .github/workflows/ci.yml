@@ -85,7 +85,7 @@ jobs:
           key: trial-${{ github.sha }}
           restore-keys: trial-
       - name: Build the repository, signed by a development key
-        run: ./inv build-repo --strict
+        run: ./inv build-repo --strict --development-key
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: repository

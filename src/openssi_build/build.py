@@ -199,6 +199,7 @@ def build_repository(
     no_cache: bool = False,
     allowed: Allowed = NOTHING,
     without_key: bool = False,
+    development_key: bool = False,
     date: int | None = None,
     info_change: bool = False,
 ) -> None:
@@ -209,15 +210,18 @@ def build_repository(
     ``fresh`` the published repository is forgotten; raises Error, with nothing built, unless the development key has signed it. With
     ``no_cache`` everything is built from nothing, in a cache of this run alone. Raises Error if ``out/repo`` is not the newest state,
     or was published and has expired, unless ``allowed`` says otherwise; for the development key, which publishes nothing, all that is
-    allowed.
+    allowed. With ``development_key`` that one signs, whatever [signing] has; Error if another key has signed ``out/repo``.
     ``without_key`` leaves out/repo as it is: the next snapshot waits in out/unsigned for its signatures. ``date`` (seconds since
     1970; by default now) is that of the new Release. ``info_change``: see RepositoryWriter.
     """
     console = make_console()
+    if development_key:
+        project = replace(project, settings=replace(project.settings, signing=signers.DEVELOPMENT_SIGNING))
     settings = project.settings.signing
-    if fresh and without_key:
+    trial_option = "--fresh" if fresh else "--development-key" if development_key else ""
+    if trial_option and without_key:
         raise Error(
-            "--fresh: not with --unsigned",
+            f"{trial_option}: not with --unsigned",
             hint="clients may know the versions of a repository that is signed elsewhere",
         )
     if date is not None:
@@ -232,8 +236,8 @@ def build_repository(
             stack.callback(wait_for_removals)  # of chroots in that cache
         open_signer = signers.open_public_signer if without_key else signers.open_signer
         signer = stack.enter_context(open_signer(settings, project.root))
-        if fresh:
-            _check_without_clients(project.repo, settings, signer)
+        if trial_option:
+            _check_without_clients(trial_option, project.repo, settings, signer)
         if without_key:
             _require_signed(project, signer)
             project = replace(project, repo_name=unsigned.copy_repository(project.root).name)
@@ -258,18 +262,18 @@ def _require_signed(project: Project, signer: signers.GpgSigner) -> None:
         raise Error(f"{project.repo}: {fault}", hint="inv pull downloads the repository again, and checks it")
 
 
-def _check_without_clients(repo: Path, settings: SigningSettings, signer: signers.GpgSigner) -> None:
-    """Raise Error unless the development key, which no client trusts, signs ``repo`` and signed its present state."""
-    hint = "clients may know its versions; raise them instead"
+def _check_without_clients(option: str, repo: Path, settings: SigningSettings, signer: signers.GpgSigner) -> None:
+    """Raise Error for ``option`` unless the development key, which no client trusts, signs ``repo`` and signed its present state."""
+    hint = "clients may know its versions; " + ("raise them instead" if option == "--fresh" else "use another checkout")
     if not signers.signs_with_development_key(settings):
-        raise Error(f"--fresh: the keys of [signing] sign {repo}", hint=hint)
+        raise Error(f"{option}: the keys of [signing] sign {repo}", hint=hint)
     for inrelease in (repo / "InRelease", *repo.glob("dists/*/InRelease")):
         if not inrelease.exists():
             continue
         try:
             open_signed_text(inrelease.read_bytes(), signer.public_keys(), str(inrelease))
         except Error:
-            raise Error(f"--fresh: {inrelease}: not signed by the development key", hint=hint) from None
+            raise Error(f"{option}: {inrelease}: not signed by the development key", hint=hint) from None
 
 
 def make_repository_by_content(project: Project, console: Console | None = None) -> Path:
@@ -284,7 +288,7 @@ def make_repository_by_content(project: Project, console: Console | None = None)
         project.settings, repository=unlimited, signing=SigningSettings(), suite=(), include=include
     )  # a trial has one suite
     cache = project.cache
-    with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
+    with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
         build = Build(replace(project, settings=settings), Path(), signer, strict=True)
         console = console or Console(quiet=True)
         run_steps(build, [step for step in STEPS if step.act not in (_publish, _netboot)], console)

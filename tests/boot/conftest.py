@@ -16,7 +16,7 @@ from openssi.netboot.network import Network, derive_network
 from openssi_build.boot import netboot_images
 from openssi_build.lab.isolated_server import TAP, BootServer
 from openssi_build.project import Project
-from openssi_build.settings import InitrdSettings, SigningSettings
+from openssi_build.settings import InitrdSettings
 from openssi_build.signing import signers
 
 
@@ -38,7 +38,7 @@ def make_netboot(
 
     def make(on: Network) -> NetbootDirectory:
         out = tmp_path_factory.mktemp("netboot")
-        with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
+        with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
             netboot_images.update_netboot_images(project, signer, out=out, boot_network=on, nodes=list(NODES.values()))
             keyring = out / "keyring.gpg"
             keyring.write_bytes(signer.public_keys())

@@ -18,7 +18,6 @@ from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
 from openssi_build.packages import source_package
-from openssi_build.settings import SigningSettings
 from openssi_build.signing import signers
 
 pytestmark = pytest.mark.integration
@@ -132,7 +131,7 @@ class Pipeline:
 def signing(cache: Path, built_repo: Path) -> tuple[str, bytes]:
     """The secret and the public key that sign the repositories of the tests: packages that have it are in the cache."""
     needs("gpgv", "ssh", "sshd", "rsync", "git")
-    with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
+    with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
         return signer.secret_keys().decode(), signer.public_keys()
 
 

@@ -16,7 +16,8 @@ from openssi_build.project import Project
 from openssi_build.repository.snapshots import read_snapshots
 from openssi_build.repository.writer import remove_published
 from openssi_build.settings import RepositorySettings, Settings, SigningSettings
-from openssi_build.signing import gpg
+from openssi_build.signing import gpg, signers
+from openssi_build.signing.signed_text import open_signed_text
 
 pytestmark = pytest.mark.integration
 
@@ -73,9 +74,11 @@ def tree(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def build_once(tree: Path, settings: Settings | None = None, *, fresh: bool = False) -> None:
+def build_once(
+    tree: Path, settings: Settings | None = None, *, fresh: bool = False, development_key: bool = False
+) -> None:
     settings = replace(settings or Settings(), repository=RepositorySettings(packages=("one",)))
-    build.build_repository(Project(tree, tree / "cache", settings), fresh=fresh)
+    build.build_repository(Project(tree, tree / "cache", settings), fresh=fresh, development_key=development_key)
 
 
 def test_the_development_keys_repository_is_forgotten_when_asked(tree: Path) -> None:
@@ -107,3 +110,15 @@ def test_what_clients_may_know_is_never_forgotten(tree: Path) -> None:
     with pytest.raises(Error, match=r"^--fresh: .*/InRelease: not signed by the development key"):
         build_once(tree, fresh=True)
     assert (tree / "out/repo/InRelease").exists()
+    with pytest.raises(Error, match=r"^--development-key: .*/InRelease: not signed by the development key"):
+        build_once(tree, theirs, development_key=True)
+
+
+def test_a_checkout_without_the_projects_key_builds_with_the_development_key(tree: Path) -> None:
+    theirs = Settings(signing=SigningSettings(keys=("A" * 40,), home=tree / "gpg", carry=("standby.gpg",)))
+    (tree / "standby.gpg").touch()
+    with pytest.raises(Error, match=r"no keyring at .* inv build-repo --development-key"):
+        build_once(tree, theirs)
+    build_once(tree, theirs, development_key=True)
+    with signers.open_signer(signers.DEVELOPMENT_SIGNING, tree) as signer:
+        assert b"Suite: " in open_signed_text((tree / "out/repo/InRelease").read_bytes(), signer.public_keys(), "").text

@@ -10,7 +10,6 @@ from support.tools import needs
 from openssi_build import client_files, settings
 from openssi_build.packages import source_package
 from openssi_build.project import Project
-from openssi_build.settings import SigningSettings
 from openssi_build.signing import signers
 
 pytestmark = pytest.mark.integration
@@ -22,7 +21,7 @@ def test_lintian_of_the_suite_has_nothing_to_say_of_our_packages(
     needs("mmdebstrap", "gpg")
     # As the shared repository of the tests is made, so that nothing is built a second time.
     repository = replace(settings.load_settings(root).repository, valid_for_days=0)
-    with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as signer:
+    with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
         generated = client_files.render_client_files(repository, signer.public_keys())
     made = source_package.build_source_package(project, generated, tmp_path / "build.log")
     (changes,) = made[0].parent.glob("*.changes")

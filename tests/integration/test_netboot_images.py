@@ -22,7 +22,7 @@ from openssi_build.packages import source_package
 from openssi_build.project import Project
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.repository.writer import RepositoryWriter
-from openssi_build.settings import Settings, SigningSettings
+from openssi_build.settings import Settings
 from openssi_build.signing import gpg, signers
 from openssi_build.upstream import apt
 from openssi_build.upstream.mirror import find_mirror
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.integration
 @pytest.fixture(scope="module")
 def signer(cache: Path) -> Iterator[signers.GpgSigner]:
     needs("gpg", "mcopy", "xorriso")
-    with signers.open_signer(SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY"), cache / "trial") as made:
+    with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as made:
         yield made
 
 

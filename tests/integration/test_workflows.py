@@ -95,7 +95,7 @@ def test_no_builder_may_have_any_of_the_credentials_that_the_manual_names(root: 
 
 def test_both_work_by_the_same_commands(root: Path) -> None:
     jobs = steps(root)
-    commands = {"test": ".ci/run --exhaustive", "trial": "./inv build-repo --strict"}
+    commands = {"test": ".ci/run --exhaustive", "trial": "./inv build-repo --strict --development-key"}
     commands |= {job: f".ci/release {job}{' site' if job in ('pull', 'publish') else ''}" for job in RELEASE}
     for job, command in commands.items():
         assert jobs[f"{GITHUB} {job}"][-1] == jobs[f"{GITLAB} {job}"][-1] == command

@@ -22,6 +22,7 @@ _FUTURE = "change a repository whose Release is dated in the future, and date th
         "expired": "build on a repository whose Release has expired: it may be an old copy",
         "future": "build on a repository whose Release is dated in the future, and date the next one by this clock",
         "unsigned": "without the secret key: leave out/repo alone and make out/unsigned, for inv sign",
+        "development_key": "sign with this checkout's development key, whatever keys are set: a repository to try",
         "date": "of the new Release, in seconds since 1970; by default now",
         "allow_releaseinfo_change": "change what apt-get update takes only with this flag on each client: origin, label, priority",
     }
@@ -35,6 +36,7 @@ def build_repo(
     expired: bool = False,
     future: bool = False,
     unsigned: bool = False,
+    development_key: bool = False,
     date: int = 0,
     allow_releaseinfo_change: bool = False,
 ) -> None:
@@ -52,6 +54,7 @@ def build_repo(
         no_cache=no_cache,
         allowed=Allowed(older, expired, future),
         without_key=unsigned,
+        development_key=development_key,
         date=date or None,
         info_change=allow_releaseinfo_change,
     )
