@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -105,11 +106,11 @@ def cache() -> Path:
 
 @pytest.fixture(scope="session")
 def project(root: Path, cache: Path) -> Project:
-    """The checkout as the tasks open it; its messages are dropped."""
+    """The checkout as the tasks open it, without the keys and targets of whoever publishes it; its messages are dropped."""
     from openssi_build.project import Project
-    from openssi_build.settings import load_settings
+    from openssi_build.settings import SigningSettings, load_settings
 
-    return Project(root, cache, load_settings(root), lambda _: None)
+    return Project(root, cache, replace(load_settings(root), signing=SigningSettings(), publish=()), lambda _: None)
 
 
 @pytest.fixture(scope="session")

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.checkout import read_shipped_settings
 from support.gpg_signer import read_signed_file
 from support.machine_tree import Picture, picture
 from support.odd_repositories import Keys
@@ -41,7 +42,7 @@ def tree(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     with gpg.GpgHome() as home:
         tree = home.path / "t"
         tree.mkdir()
-        (tree / "openssi.toml").write_bytes((root / "openssi.toml").read_bytes())
+        (tree / "openssi.toml").write_text(read_shipped_settings(root))
         yield tree
 
 

@@ -38,8 +38,8 @@ def signer(cache: Path) -> Iterator[signers.GpgSigner]:
 
 
 @pytest.fixture(scope="module")
-def checkout_settings(root: Path) -> Settings:
-    return settings.load_settings(root)
+def checkout_settings(project: Project) -> Settings:
+    return project.settings
 
 
 @pytest.fixture(scope="module")

@@ -407,7 +407,7 @@ def test_verify_asks_a_url_for_what_earlier_snapshots_name(
 ) -> None:
     signer = EphemeralSigner(tmp_path / "gpg")
     (tmp_path / "keyring.gpg").write_bytes(signer.public_keys())
-    read = settings.load_settings(root)
+    read = replace(settings.load_settings(root), signing=settings.SigningSettings())
     one_version = replace(read, repository=replace(ANY_NAME, keep=1))
     repo = tmp_path / "repo"
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.checkout import read_shipped_settings
 from support.tools import ROOT, needs
 
 from openssi_build.signing import gpg
@@ -29,7 +29,7 @@ def checkout(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     with gpg.GpgHome() as home:
         top = home.path / "t"
         top.mkdir()
-        shutil.copy(ROOT / "openssi.toml", top)
+        (top / "openssi.toml").write_text(read_shipped_settings(ROOT))
         monkeypatch.setattr(decorator, "ROOT", top)
         monkeypatch.setenv("XDG_CACHE_HOME", str(top / "cache"))
         monkeypatch.delenv("OPENSSI_SIGNING_KEY", raising=False)

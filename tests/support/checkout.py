@@ -7,18 +7,37 @@ import shutil
 import sys
 from pathlib import Path
 
+import tomlkit
+
 from openssi.core import run
+from openssi_build.repository import freshness
+from openssi_build.signing.signers import PUBLIC_KEYS
+
+
+def read_shipped_settings(root: Path) -> str:
+    """Return openssi.toml of ``root`` without the keys and the targets that whoever publishes it has set."""
+    document = tomlkit.parse((root / "openssi.toml").read_text())
+    document.pop("publish", None)
+    signing = document["signing"]
+    assert isinstance(signing, dict)
+    for key in ("home", "keyring"):
+        signing.pop(key, None)
+    for key in ("keys", "carry", "retired", "revoked"):
+        if signing.get(key):
+            signing[key] = []
+    return tomlkit.dumps(document)
 
 
 def clone(root: Path, destination: Path) -> Path:
-    """Make ``destination`` a git clone with the content of ``root``; return it."""
+    """Make ``destination`` a git clone with the content of ``root``, as before its first key and its first publish; return it."""
     listed = run.output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root)
     for name in filter(None, listed.decode().split("\0")):
         source, target = root / name, destination / name
-        if not os.path.lexists(source):
+        if not os.path.lexists(source) or Path(name) == freshness.FILE or Path(name).is_relative_to(PUBLIC_KEYS):
             continue
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, target, follow_symlinks=False)
+    (destination / "openssi.toml").write_text(read_shipped_settings(root))
     author = ["-c", "user.name=Test", "-c", "user.email=test@example.org"]
     for words in (["init", "--quiet"], ["add", "--all"], [*author, "commit", "--quiet", "--message", "all"]):
         run.run(["git", *words], cwd=destination)

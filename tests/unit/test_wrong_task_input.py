@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import io
-import shutil
 from pathlib import Path
 
 import pytest
+from support.checkout import read_shipped_settings
 from support.tools import ROOT
 
 from openssi_build.tasks import decorator
@@ -16,7 +16,7 @@ from openssi_build.tasks.program import InvProgram
 @pytest.fixture
 def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A checkout with nothing built, whose cache is empty and whose stdin is closed."""
-    shutil.copy(ROOT / "openssi.toml", tmp_path)
+    (tmp_path / "openssi.toml").write_text(read_shipped_settings(ROOT))
     (tmp_path / "kernels").mkdir()
     for name in ("one", "two"):
         (tmp_path / f"kernels/{name}.toml").write_text(

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import tomlkit
 from hypothesis import given, strategies
+from support.checkout import read_shipped_settings
 
 from openssi.core import config, platforms
 from openssi.core.errors import Error
@@ -110,8 +111,21 @@ def test_no_key_is_left_out_above() -> None:
             ), f"{table}: {key}"
 
 
-def test_the_file_in_the_tree_is_what_an_empty_one_means(root: Path) -> None:
-    assert settings.load_settings(root) == Settings()
+def test_the_file_in_the_tree_is_what_an_empty_one_means(root: Path, tmp_path: Path) -> None:
+    shipped = read_shipped_settings(root)
+    (tmp_path / "openssi.toml").write_text(shipped)
+    assert settings.load_settings(tmp_path) == Settings()
+    # The tests get the same from the file of a project that has keys and a target.
+    keys = {
+        "keys": ["A" * 40],
+        "home": "keys",
+        "keyring": "all.asc",
+        "carry": ["a"],
+        "retired": ["b"],
+        "revoked": ["c"],
+    }
+    (tmp_path / "openssi.toml").write_text(settings.set_toml_values(shipped, "signing", keys) + TARGET)
+    assert tomllib.loads(read_shipped_settings(tmp_path)) == tomllib.loads(shipped)
 
 
 @pytest.mark.parametrize(
