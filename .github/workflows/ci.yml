@@ -59,7 +59,7 @@ jobs:
           lookup-only: ${{ github.ref_type == 'tag' }}
       - name: Check the machine
         run: ./inv doctor
-      - name: Lint and all tests
+      - name: Lint and tests
         run: .ci/run --exhaustive
 
   trial:
