@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,8 +16,13 @@ from support.tools import ROOT, needs
 if TYPE_CHECKING:
     from openssi_build.project import Project
 
-# How long an example takes says how busy the machine is.
-hypothesis.settings.register_profile("openssi", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
+# How long an example takes says how busy the machine is. CI has the same examples each time; other runs have new ones, and fewer.
+hypothesis.settings.register_profile(
+    "openssi",
+    max_examples=100 if "CI" in os.environ else 50,
+    deadline=None,
+    suppress_health_check=[hypothesis.HealthCheck.too_slow],
+)
 hypothesis.settings.load_profile("openssi")
 
 # It takes as long as all others together: a worker of its own has it from the start, and builds the packages that others need, too.

@@ -5,7 +5,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from support import machine_tree
 
@@ -34,7 +34,6 @@ _GOOD = Answers(1, "eth1", "P", "", "galaxy", root_failover=False)
 
 
 @given(_ANSWERS)
-@settings(max_examples=60, deadline=None)
 def test_what_is_taken_fits_the_network(given_answers: Answers) -> None:
     try:
         complete = answers.check_answers(given_answers, NICS, {})
@@ -49,7 +48,6 @@ def test_what_is_taken_fits_the_network(given_answers: Answers) -> None:
 
 
 @given(st.sampled_from([field.name for field in dataclasses.fields(Answers)]), _LIKELY | st.text(max_size=30))
-@settings(max_examples=60, deadline=None)
 def test_one_odd_answer_among_good_ones_is_taken_or_named(name: str, text: str) -> None:
     if name in ("node_number", "root_failover"):
         return
@@ -62,7 +60,6 @@ def test_one_odd_answer_among_good_ones_is_taken_or_named(name: str, text: str) 
 
 
 @given(st.binary(max_size=200) | st.text(max_size=100).map(lambda text: f"clustername = '{text}'".encode()))
-@settings(max_examples=40, deadline=None)
 def test_any_file_of_answers_is_read_or_refused(tmp_path_factory: pytest.TempPathFactory, content: bytes) -> None:
     path = Path(tmp_path_factory.getbasetemp()) / "answers.toml"
     path.write_bytes(content)

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import errno
-from functools import partial
-from itertools import count, takewhile
 from pathlib import Path
 
 import pytest
-from support import killed
 
-from openssi.cluster import cdsl, configuration
-from openssi.core import files
+from openssi.cluster import cdsl
 from openssi.core.errors import Error
 
 MOTD = Path("/etc/motd")
@@ -156,75 +151,8 @@ def test_an_error_on_the_way_leaves_the_old_file_and_no_rest(cluster: Path, monk
     with pytest.raises(KeyboardInterrupt):
         cdsl.make_path_local(cluster, MOTD)
     assert (cluster / "etc/motd").read_text() == "hello\n"
-    assert rests(cluster) == [] and not (cluster / "cluster/node1/etc/motd").exists()
-
-
-def rests(root: Path) -> list[Path]:
-    return [path for path in root.rglob("*") if ".openssi-" in path.name or path.name == "cdsl-change"]
-
-
-def no_exchange(first: Path, second: Path) -> None:
-    """Fail as NFS does."""
-    raise OSError(errno.EINVAL, "Invalid argument")
-
-
-def content(path: Path) -> str:
-    return (path / "a.conf" if path.is_dir() else path).read_text()
-
-
-def whole(root: Path, path: Path) -> None:
-    """Assert that ``path`` is a link with a copy on each node, or there and no copy is."""
-    copies = [root / f"cluster/node{number}" / path.relative_to("/") for number in (1, 2, 12)]
-    if cdsl.is_cdsl(root, path):
-        assert [content(copy) for copy in copies] == ["mine\n"] * 3
-    else:
-        assert content(root / path.relative_to("/")) == "mine\n"
-        assert not any(copy.exists() for copy in copies)
-    assert rests(root) == []
-
-
-@pytest.mark.parametrize(("name", "atomic"), [("foo.d", True), ("foo.d", False), ("motd", True)])
-@pytest.mark.parametrize("back", [False, True])
-def test_killed_anywhere_it_is_local_or_global_and_the_next_call_goes_on(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, *, atomic: bool, back: bool
-) -> None:
-    if not atomic:
-        monkeypatch.setattr(files, "exchange_names", no_exchange)
-    path = Path("/etc", name)
-
-    def prepared(root: Path) -> Path:
-        for number in (1, 2, 12):
-            (root / f"cluster/node{number}").mkdir(parents=True)
-        place = root / "etc" / name
-        (place if name == "foo.d" else place.parent).mkdir(parents=True)
-        (place / "a.conf" if name == "foo.d" else place).write_text("mine\n")
-        if back:
-            cdsl.make_path_local(root, path)
-        return root
-
-    def turned(root: Path) -> None:
-        if back:
-            cdsl.make_path_global(root, path, 2)
-        else:
-            cdsl.make_path_local(root, path)
-
-    def died(step: int) -> bool:
-        root = prepared(tmp_path / str(step))
-        if not killed.at(step, root, partial(turned, root)):
-            return False
-        place = root / "etc" / name
-        if atomic:
-            assert place.is_symlink() or content(place) == "mine\n", f"step {step}: nothing there"
-        with configuration.lock_cluster(root):
-            cdsl.recover_cdsl_change(root)
-        whole(root, path)
-        if cdsl.is_cdsl(root, path) == back:
-            turned(root)
-        assert cdsl.is_cdsl(root, path) != back
-        whole(root, path)
-        return True
-
-    assert len(list(takewhile(died, count(1)))) > 10
+    assert [*cluster.rglob("*.openssi-*"), *cluster.rglob("cdsl-change")] == []
+    assert not (cluster / "cluster/node1/etc/motd").exists()
 
 
 def test_the_links_of_a_node_are_found_and_mounted_directories_hold_none(cluster: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from openssi.core.errors import Error
@@ -20,7 +20,6 @@ LINES = st.lists(st.lists(WORDS, max_size=5).map(" ".join), max_size=8).map("\n"
 TABLES = st.one_of(LINES.map(str.encode), st.binary(max_size=60))
 
 
-@settings(max_examples=60)
 @given(TABLES, TABLES, TABLES, TABLES, WORDS)
 def test_any_table_gives_modules_inside_or_an_error(
     dep: bytes, alias: bytes, softdep: bytes, builtin: bytes, name: str
