@@ -11,6 +11,7 @@ from support.tools import needs
 from openssi_build import settings
 from openssi_build.dev import doctor
 from openssi_build.project import Project
+from openssi_build.signing import gpg, signers
 
 pytestmark = pytest.mark.integration
 
@@ -36,3 +37,14 @@ def test_a_signing_key_that_is_not_there_is_a_problem(tmp_path: Path, root: Path
 def test_this_machine_is_fit_for_chroots() -> None:
     needs("unshare")
     assert doctor.check_namespaces().state == "ok"
+
+
+def test_a_checkout_with_the_public_key_alone_is_no_problem(tmp_path: Path) -> None:
+    needs("gpg")
+    (tmp_path / signers.PUBLIC_KEYS).mkdir(parents=True)
+    with gpg.GpgHome() as home:
+        key = home.generate("Other <other@example.org>", expires="1y")
+        (tmp_path / signers.PUBLIC_KEYS / f"{key}.gpg").write_bytes(home.export([key]))
+    signing = settings.SigningSettings(keys=(key,), home=tmp_path / "elsewhere")
+    finding = doctor.check_signing_key(Project(tmp_path, tmp_path, settings.Settings(signing=signing)))
+    assert (finding.state, "no secret key here" in finding.text) == ("ok", True)

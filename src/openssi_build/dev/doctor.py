@@ -127,12 +127,17 @@ def check_kvm(probe: Callable[[], str] = qemu.find_accelerator, device: Path = P
 
 
 def check_signing_key(project: Project) -> Finding:
-    """Check that gpg makes a key and signs, and that the keys of [signing] are present."""
+    """Check that gpg makes a key and signs, and that the keys of [signing] are present, at least the public ones."""
     try:
         with gpg.GpgHome() as home:
             home.generate("probe <probe@openssi.invalid>", expires="0")
         if signers.signs_with_development_key(project.settings.signing):
             return Finding("gpg", "ok", "works; no keys in [signing], so a development key signs")
+        try:
+            signers.open_unchecked_signer(project.settings.signing, project.root).close()
+        except Error:
+            signers.open_known_keys(project.settings.signing, project.root).close()
+            return Finding("gpg", "ok", "works; no secret key here: build-repo needs --unsigned or --development-key")
         with signers.open_signer(project.settings.signing, project.root) as signer:
             signer.clearsign(b"probe\n", int(time.time()))
             return Finding("gpg", "ok", f"signs with {', '.join(signer.fingerprints)}")

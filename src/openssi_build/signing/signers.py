@@ -25,9 +25,9 @@ from openssi_build.signing.gpg import LOOPBACK, TIMEOUT, GpgHome, KeyPart, Publi
 
 _USER_ID = "openssi development key (do not trust) <development@openssi.invalid>"
 DEVELOPMENT_KEY = Path("out/keys/development.asc")  # below the checkout
-# Before any date that the development key is asked to sign for.
 # The settings by which the development key signs, whatever the environment has.
 DEVELOPMENT_SIGNING = SigningSettings(key_variable="OPENSSI_NO_SUCH_KEY")
+# Before any date that the development key is asked to sign for.
 _DEVELOPMENT_DATE = 1735689600  # 2025-01-01
 _STANDBY = "inv keys revoke lets the standby key sign instead"
 _EXPORTED = "expected the output of gpg --export-secret-keys --armor"
@@ -316,7 +316,8 @@ def _from_keyring(settings: SigningSettings, root: Path, also: Mapping[str, byte
     if not directory.is_dir():
         raise Error(
             f"openssi.toml: [signing] keys: no keyring at {directory}",
-            hint="set 'home' to its directory; without the key: inv build-repo --development-key",
+            hint=f"set 'home' to its directory, or ${settings.key_variable} to the keys; "
+            "without them: inv build-repo --unsigned, or for a trial inv build-repo --development-key",
         )
     home = open_keyring(directory, root)
     check_secret_keys(
