@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -112,11 +111,14 @@ def cache() -> Path:
 
 @pytest.fixture(scope="session")
 def project(root: Path, cache: Path) -> Project:
-    """The checkout as the tasks open it, without the keys and targets of whoever publishes it; its messages are dropped."""
-    from openssi_build.project import Project
-    from openssi_build.settings import SigningSettings, load_settings
+    """The checkout as the tasks open it, with the settings as they are shipped; its messages are dropped."""
+    from support.checkout import read_shipped_settings
 
-    return Project(root, cache, replace(load_settings(root), signing=SigningSettings(), publish=()), lambda _: None)
+    from openssi.core.config import parse_toml
+    from openssi_build.project import Project
+    from openssi_build.settings import Settings
+
+    return Project(root, cache, parse_toml(read_shipped_settings(root), Settings, "openssi.toml"), lambda _: None)
 
 
 @pytest.fixture(scope="session")

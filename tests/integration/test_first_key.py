@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.checkout import copy_package_sources
 from support.repositories import SmallRepository
 from support.tools import needs
 
@@ -26,8 +26,7 @@ def test_a_checkout_without_secrets_pulls_a_repository_that_began_as_a_trial(
 ) -> None:
     needs("gpg", "gpgv")
     monkeypatch.delenv("OPENSSI_SIGNING_KEY", raising=False)
-    for name in ("debian", "kernels", "packaging"):
-        shutil.copytree(root / name, tmp_path / name)
+    copy_package_sources(root, tmp_path)
     (tmp_path / "openssi.toml").write_text('[repository]\npackages = ["one"]\n')
     package, site = SmallRepository(tmp_path / "own").deb("one"), str(tmp_path / "www")
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.checkout import copy_package_sources
 from support.repositories import SmallRepository
 from support.tools import needs
 
@@ -60,8 +61,7 @@ def tree(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A tree that builds one package, with other bytes each time."""
     needs("gpg", "gpgv")
     monkeypatch.delenv("OPENSSI_SIGNING_KEY", raising=False)
-    for name in ("debian", "kernels", "packaging"):
-        (tmp_path / name).symlink_to(root / name)
+    copy_package_sources(root, tmp_path)
     made = SmallRepository(tmp_path / "made")
 
     def make(build: Build) -> str:

@@ -7,7 +7,7 @@ import pytest
 from support.lintian import run_lintian
 from support.tools import needs
 
-from openssi_build import client_files, settings
+from openssi_build import client_files
 from openssi_build.packages import source_package
 from openssi_build.project import Project
 from openssi_build.signing import signers
@@ -20,7 +20,7 @@ def test_lintian_of_the_suite_has_nothing_to_say_of_our_packages(
 ) -> None:
     needs("mmdebstrap", "gpg")
     # As the shared repository of the tests is made, so that nothing is built a second time.
-    repository = replace(settings.load_settings(root).repository, valid_for_days=0)
+    repository = replace(project.settings.repository, valid_for_days=0)
     with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
         generated = client_files.render_client_files(repository, signer.public_keys())
     made = source_package.build_source_package(project, generated, tmp_path / "build.log")

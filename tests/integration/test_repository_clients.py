@@ -51,8 +51,8 @@ def uri(built_repo: Path) -> Iterator[str]:
 
 
 @pytest.fixture(scope="module")
-def preferences(root: Path) -> str:
-    return client_files.render_preferences(settings.load_settings(root).repository)
+def preferences(project: Project) -> str:
+    return client_files.render_preferences(project.settings.repository)
 
 
 @pytest.fixture(scope="module")
@@ -407,7 +407,7 @@ def test_verify_asks_a_url_for_what_earlier_snapshots_name(
 ) -> None:
     signer = EphemeralSigner(tmp_path / "gpg")
     (tmp_path / "keyring.gpg").write_bytes(signer.public_keys())
-    read = replace(settings.load_settings(root), signing=settings.SigningSettings())
+    read = project.settings
     one_version = replace(read, repository=replace(ANY_NAME, keep=1))
     repo = tmp_path / "repo"
 

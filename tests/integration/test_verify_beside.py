@@ -16,7 +16,6 @@ from support.publishing import SignedRepository
 from support.tools import needs
 
 from openssi.core.errors import Error
-from openssi_build import settings
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
 from openssi_build.publish.publisher import OWN, STATE, publish_tree
@@ -33,10 +32,10 @@ TOP = "dists/trixie/main/netboot-amd64"
 
 
 @pytest.fixture
-def published(tmp_path: Path, root: Path) -> SignedRepository:
+def published(tmp_path: Path, project: Project) -> SignedRepository:
     needs("gpg", "gpgv")
     made = SignedRepository(tmp_path)
-    made.settings = replace(settings.load_settings(root).repository, packages=("*",))
+    made.settings = replace(project.settings.repository, packages=("*",))
     made.add("one", "1.0")
     made.add_images("v1")
     made.add_images("v2")

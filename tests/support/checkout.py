@@ -15,17 +15,24 @@ from openssi_build.signing.signers import PUBLIC_KEYS
 
 
 def read_shipped_settings(root: Path) -> str:
-    """Return openssi.toml of ``root`` without the keys and the targets that whoever publishes it has set."""
+    """Return openssi.toml of ``root`` without the keys, the targets and the address that whoever publishes it has set."""
     document = tomlkit.parse((root / "openssi.toml").read_text())
     document.pop("publish", None)
-    signing = document["signing"]
-    assert isinstance(signing, dict)
+    repository, signing = document["repository"], document["signing"]
+    assert isinstance(repository, dict) and isinstance(signing, dict)
+    repository.pop("uri", None)
     for key in ("home", "keyring"):
         signing.pop(key, None)
     for key in ("keys", "carry", "retired", "revoked"):
         if signing.get(key):
             signing[key] = []
     return tomlkit.dumps(document)
+
+
+def copy_package_sources(root: Path, destination: Path) -> None:
+    """Give ``destination`` the files of ``root`` that name its packages and kernels."""
+    for name in ("debian", "kernels", "packaging/derived", "packaging/templates"):
+        shutil.copytree(root / name, destination / name)
 
 
 def clone(root: Path, destination: Path) -> Path:

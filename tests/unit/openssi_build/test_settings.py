@@ -115,7 +115,8 @@ def test_the_file_in_the_tree_is_what_an_empty_one_means(root: Path, tmp_path: P
     shipped = read_shipped_settings(root)
     (tmp_path / "openssi.toml").write_text(shipped)
     assert settings.load_settings(tmp_path) == Settings()
-    # The tests get the same from the file of a project that has keys and a target.
+    # The tests get the same from the file of a project that has an address, keys and a target.
+    with_address = settings.set_toml_values(shipped, "repository", {"uri": "https://example.org/openssi"})
     keys = {
         "keys": ["A" * 40],
         "home": "keys",
@@ -124,7 +125,7 @@ def test_the_file_in_the_tree_is_what_an_empty_one_means(root: Path, tmp_path: P
         "retired": ["b"],
         "revoked": ["c"],
     }
-    (tmp_path / "openssi.toml").write_text(settings.set_toml_values(shipped, "signing", keys) + TARGET)
+    (tmp_path / "openssi.toml").write_text(settings.set_toml_values(with_address, "signing", keys) + TARGET)
     assert tomllib.loads(read_shipped_settings(tmp_path)) == tomllib.loads(shipped)
 
 
