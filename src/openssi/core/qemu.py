@@ -354,6 +354,10 @@ class Machine:
                 output = console.recv(65536)
             except OSError:
                 output = b""
+            # First, so that the log has what wait() has seen. That of a lasting machine is written by qemu.
+            if output and not self._lasting:
+                with self.log.open("ab") as stream:
+                    stream.write(output)
             with self._news:
                 self._heard += output
                 if not output:
@@ -363,9 +367,6 @@ class Machine:
                     self._news.notify_all()
                     return
                 self._news.notify_all()
-            if not self._lasting:  # else qemu writes the log
-                with self.log.open("ab") as stream:
-                    stream.write(output)
 
     def _tail(self) -> str:
         lines = self._heard.decode("utf-8", "replace").replace("\r", "").splitlines()[-15:]
