@@ -141,7 +141,7 @@ def kernel_of(
     return replace(other, name=kernel.name)  # by which the checkout knows the release that busybox comes from
 
 
-@pytest.mark.parametrize("card", exhaustive_except(CARDS, "e1000e", "virtio-net-pci", "usb-net"))
+@pytest.mark.parametrize("card", exhaustive_except(CARDS, "virtio-net-pci", "usb-net"))
 def test_a_card_with_its_driver_alone_comes_to_its_root_over_nfs(
     card: str, kernel_of: qualified_kernels.QualifiedKernel, server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:

@@ -144,7 +144,7 @@ def test_a_server_that_dies_half_way_is_reported_and_tried_again(
             node.wait(up(NODES[WAYS[name].card]), TIMEOUT)
 
 
-@pytest.mark.parametrize("how", ["cut", "silent"])
+@pytest.mark.parametrize("how", exhaustive_except(["cut", "silent"], "cut"))
 def test_a_web_server_that_dies_half_way_is_reported_and_tftp_takes_over(
     how: str, served: NetbootDirectory, tmp_path: Path
 ) -> None:

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up, without_dhcp
-from support.tools import exhaustive_except
 
 from openssi.core.qemu import Machine
 from openssi.netboot import media
@@ -29,7 +28,8 @@ def iso(image: Path) -> list[str]:
     return ["-boot", "d", "-cdrom", str(image)]
 
 
-@pytest.mark.parametrize("name", exhaustive_except(CARDS, "ne2k_pci"))
+@pytest.mark.exhaustive  # the walk and the medium with an identity boot from a floppy, too
+@pytest.mark.parametrize("name", CARDS)
 def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: NetbootDirectory, tmp_path: Path) -> None:
     row = NODES[name]
     net = ["-netdev", f"user,id=net,restrict=on,tftp={slirp.tree},bootfile=pxelinux.0"]

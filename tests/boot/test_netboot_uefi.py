@@ -59,6 +59,7 @@ def test_uefi_boots_by_http(server: BootServer) -> None:
     assert "shimx64.efi" not in server.log.read_text().replace(f"http://{server.on.http_server}/shimx64.efi", "")
 
 
+@pytest.mark.exhaustive  # step 3.3 of the walk, with another loader
 def test_a_machine_without_entry_says_its_address_by_uefi_http(server: BootServer) -> None:
     mac = "52:54:00:09:00:77"
     devices = [

@@ -21,25 +21,24 @@ pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(autouse=True)
-def no_waiting_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.fsync", lambda _: None)
+def no_waiting_for_other_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.sync", lambda: None)
 
 
-def test_making_the_first_node_can_be_killed_anywhere(tmp_path: Path) -> None:
-    assert len(list(takewhile(partial(killed_make, tmp_path), count(1)))) > 100
+def test_making_the_first_node_can_be_killed_anywhere(memory: Path) -> None:
+    assert len(list(takewhile(partial(killed_make, memory), count(1)))) > 100
 
 
-def test_undoing_can_be_killed_anywhere(tmp_path: Path) -> None:
-    assert len(list(takewhile(partial(killed_undo, tmp_path), count(1)))) > 100
+def test_undoing_can_be_killed_anywhere(memory: Path) -> None:
+    assert len(list(takewhile(partial(killed_undo, memory), count(1)))) > 100
 
 
-def test_adding_a_node_can_be_killed_anywhere(tmp_path: Path) -> None:
-    assert len(list(takewhile(partial(killed_add, tmp_path), count(1)))) > 60
+def test_adding_a_node_can_be_killed_anywhere(memory: Path) -> None:
+    assert len(list(takewhile(partial(killed_add, memory), count(1)))) > 60
 
 
-def test_removing_a_node_can_be_killed_anywhere(tmp_path: Path) -> None:
-    assert len(list(takewhile(partial(killed_remove, tmp_path), count(1)))) > 30
+def test_removing_a_node_can_be_killed_anywhere(memory: Path) -> None:
+    assert len(list(takewhile(partial(killed_remove, memory), count(1)))) > 30
 
 
 def ksync() -> None:
@@ -76,8 +75,8 @@ def killed_ksync(directory: Path, monkeypatch: pytest.MonkeyPatch, step: int) ->
 
 
 def test_ssi_ksync_can_be_killed_anywhere_and_what_nodes_boot_is_there(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    memory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stale(tmp_path / "stale")
+    stale(memory / "stale")
     monkeypatch.setattr("sys.argv", ["ssi-ksync"])
-    assert len(list(takewhile(partial(killed_ksync, tmp_path, monkeypatch), count(1)))) > 60
+    assert len(list(takewhile(partial(killed_ksync, memory, monkeypatch), count(1)))) > 60
