@@ -135,7 +135,9 @@ def _list_signing_keys(project: Project) -> Sequence[str]:
     with signers.open_unchecked_signer(settings, project.root) as signer:
         if settings.keys:
             return signer.fingerprints
-        return [key.fingerprint for key in sorted(signer.signing_keys(), key=lambda key: key.created)]
+        # Keys of the same second keep their order in the variable.
+        dates = {key.fingerprint: key.created for key in signer.signing_keys()}
+        return sorted(signer.fingerprints, key=dates.__getitem__)
 
 
 def _name_source(settings: SigningSettings) -> str:
