@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -16,13 +17,11 @@ from openssi_build.signing.signers import PUBLIC_KEYS
 
 def read_shipped_settings(root: Path) -> str:
     """Return openssi.toml of ``root`` without the keys, the targets and the address that whoever publishes it has set."""
-    document = tomlkit.parse((root / "openssi.toml").read_text())
+    text = (root / "openssi.toml").read_text()
+    document = tomlkit.parse(re.sub(r"(?m)^(?=(uri|home|keyring) *=)", "# ", text))  # they are shipped as comments
     document.pop("publish", None)
-    repository, signing = document["repository"], document["signing"]
-    assert isinstance(repository, dict) and isinstance(signing, dict)
-    repository.pop("uri", None)
-    for key in ("home", "keyring"):
-        signing.pop(key, None)
+    signing = document["signing"]
+    assert isinstance(signing, dict)
     for key in ("keys", "carry", "retired", "revoked"):
         if signing.get(key):
             signing[key] = []
