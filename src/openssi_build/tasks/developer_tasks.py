@@ -22,7 +22,7 @@ def lint(project: Project) -> None:
     }
 )
 def test(project: Project, only: str = "", match: str = "", exhaustive: bool = False) -> None:
-    """Run lint and the tests (40 to 85 minutes on 2 cores)."""
+    """Run lint and the tests (35 to 75 minutes on 2 cores)."""
     from openssi_build.dev import checks
 
     checks.run_tests(project, only=only, match=match, exhaustive=exhaustive)
