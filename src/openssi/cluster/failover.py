@@ -24,7 +24,7 @@ from openssi.cluster import (
 from openssi.cluster.changes import Change, FileChange, LinkChange, apply_changes
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover_settings import LAYER, FailoverSettings
 from openssi.cluster.first_node_plan import chrony_node_text, chrony_server_text
 from openssi.cluster.fstab import FstabEntry
 from openssi.cluster.journal import Journal
@@ -35,7 +35,6 @@ from openssi.core.toml_edits import keep_comments
 from openssi.initrd import codecs, cpio, failover_layer, installed_images
 
 CONFIGURATION = installed_images.CONFIGURATION / failover_settings.VARIANT
-LAYER = Path("var/lib/openssi/failover.img")
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
 _GRUB, _GRUB_ASIDE = Path("boot/grub"), Path("boot/grub-without-failover")
 _DRIVERS = "/usr/lib/openssi/failover-drivers"

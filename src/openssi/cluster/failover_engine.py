@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 from openssi.cluster import parallel_commands, power_control
 from openssi.cluster.clustertab import Node
-from openssi.cluster.failover_settings import IN_LAYER
+from openssi.cluster.failover_settings import IN_LAYER, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
 
@@ -185,7 +185,7 @@ def end_takeovers(living: Iterable[int]) -> list[str]:
     """
     if not _ENDED.exists():  # an earlier call was interrupted
         run.run([IN_LAYER, "crm_attribute", "--name", "maintenance-mode", "--update", "true"], timeout=run.PATIENCE_S)
-    lines = run.output([IN_LAYER, "cat", "/etc/failover.members"], timeout=run.PATIENCE_S).decode().splitlines()
+    lines = run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S).decode().splitlines()
     members = {int(line.split()[0]) for line in lines}
     answers = parallel_commands.run_on_nodes(
         members & set(living), [IN_LAYER, "/lib/failover/stop"], timeout=run.PATIENCE_S

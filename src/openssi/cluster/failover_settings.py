@@ -21,6 +21,8 @@ SETTINGS = "cluster/etc/failover.toml"
 VARIANT = "failover"  # the members' boot image of each kernel: VERSION@failover
 # Not in that image, which everybody can fetch from the boot server: on the members' own boot devices alone.
 KEY = Path("cluster/etc/openssi-initrd.img-failover-key")
+LAYER = Path("var/lib/openssi/failover.img")  # the HA layer in that image
+MEMBERS = "etc/failover.members"  # in the layer: number, address, and 1 if it may serve the root
 IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a member
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
@@ -164,6 +166,6 @@ def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) 
         # patience: in this time, a node that is cut off knows it
         "etc/failover.conf": f"watchdog={settings.watchdog_s}\naddress={cluster.service_address}\npatience={3 * (settings.token_ms + 650 * len(members)) // 1000}\n"
         + (f"reserved={settings.device}\n" if reserved else ""),
-        "etc/failover.members": "".join(f"{node.number} {node.ip} {int(node.initnode)}\n" for node in members),
+        MEMBERS: "".join(f"{node.number} {node.ip} {int(node.initnode)}\n" for node in members),
         "etc/hosts": "".join(f"{node.ip} node{node.number}\n" for node in members),
     }

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from openssi.cluster import blocks, clustertab, configuration, derived_files
+from openssi.cluster import blocks, clustertab, configuration, derived_files, failover_members
 from openssi.cluster.answers import check_hostname
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -45,6 +45,8 @@ def check_request(cluster: Cluster, request: NodeRequest) -> Node:
             f"node {number}: root failover is not enabled in this cluster",
             hint="run ssi-create --root-failover yes on the init node first",
         )
+    if request.failover:
+        failover_members.require_root_copy(cluster.root, number)
     return Node(number, ip, mac, request.protocol, initnode=request.failover)
 
 
@@ -69,6 +71,7 @@ def check_changed_node(cluster: Cluster, node: Node, nodename: str | None) -> No
             check_free_name(cluster, nodename, node.ip, but=number)
     except ValueError as problem:
         raise Error(str(problem)) from None
+    failover_members.check_member_change(cluster.root, old, node)
     if old != cluster.init_node:
         return
     if not node.initnode:

@@ -17,7 +17,7 @@ from openssi.cluster import (
     clustertab,
     configuration,
     derived_files,
-    failover_settings,
+    failover_members,
     node_directories,
     node_mentions,
     node_requests,
@@ -56,18 +56,13 @@ def add_nodes(root: Path, requests: Sequence[NodeRequest], say: Say = lambda _: 
 
 
 def remove_node(root: Path, number: int, say: Say = lambda _: None) -> None:
-    """Remove node ``number`` from the cluster, with its directory and its lines in other files; Error for the init node."""
+    """Remove node ``number`` from the cluster, with its directory and its lines in other files; Error for the init node and members of root failover."""
     with configuration.lock_cluster(root, say):
         node_directories.recover_node_directories(root)
         cluster = configuration.load_cluster(root)
         if cluster.node(number) == cluster.init_node:
             raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
-        settings = failover_settings.read_failover_settings(root)
-        if settings and number in (*settings.witnesses, *(copy.node for copy in settings.copies)):
-            raise Error(
-                f"node {number}: /{failover_settings.SETTINGS} needs it for root failover",
-                hint="ssi-failover on --witness OTHER, or ssi-failover off",
-            )
+        failover_members.require_no_member(root, number)
         # First: the next machine with this number must not get a line that swaps onto its disk, or formats it.
         for change in node_mentions.forget_changes(root, number):
             files.write_file(root / change.path, change.data, mode=change.mode)

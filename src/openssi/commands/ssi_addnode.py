@@ -7,7 +7,16 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import clustertab, configuration, differences, node_lists, node_requests, nodes, obstacles
+from openssi.cluster import (
+    clustertab,
+    configuration,
+    differences,
+    failover_members,
+    node_lists,
+    node_requests,
+    nodes,
+    obstacles,
+)
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.node_lists import ListedNode
 from openssi.cluster.node_requests import NodeRequest
@@ -77,7 +86,8 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
     node = nodes.add_node(root, request, print)
     print(f"node {node.number} ({request.nodename}) is in the cluster: {node.mac} boots as {node.ip}")
     if node.initnode:
-        print(f"It may take over the root, so it needs a local boot device: ssi-chnode {node.number} --device DEVICE")
+        for line in failover_members.list_next_steps(root, node):
+            print(line)
     return 0
 
 

@@ -5,7 +5,16 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from openssi.cluster import clustertab, configuration, differences, localboot, node_requests, nodes, obstacles
+from openssi.cluster import (
+    clustertab,
+    configuration,
+    differences,
+    failover_members,
+    localboot,
+    node_requests,
+    nodes,
+    obstacles,
+)
 from openssi.cluster.cluster_view import require_down
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -76,6 +85,9 @@ def main(argv: Sequence[str]) -> int:
         for line in localboot.install_boot_device(cluster, changed):
             print(line)
         print(f"node {node.number} boots from {options.device} of its own ({device}); ssi-ksync keeps it up to date")
+    if changed.initnode and not node.initnode:
+        for line in failover_members.list_next_steps(root, changed):
+            print(line)
     if unchanged and not options.nodename and not device:
         print("nothing changed")
     return 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, differences, node_sets, nodes, placement
+from openssi.cluster import configuration, differences, failover_members, node_sets, nodes, placement
 from openssi.cluster.cluster_view import require_down
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -33,6 +33,8 @@ def main(argv: Sequence[str]) -> int:
     if cluster.init_node in targets:
         number = cluster.init_node.number
         raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
+    for node in targets:
+        failover_members.require_no_member(root, node.number)
     if options.dry_run:
         for node in targets:
             print("\n".join(differences.remove_difference(cluster, node.number)))

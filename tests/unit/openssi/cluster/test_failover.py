@@ -257,6 +257,6 @@ def test_a_board_of_another_node_is_found_by_the_test_of_fencing(
 
 def test_a_node_that_root_failover_needs_is_not_removed(cluster: Cluster) -> None:
     (cluster.root / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
-    with pytest.raises(Error, match=r"node 3: /cluster/etc/failover\.toml needs it"):
+    with pytest.raises(Error, match=r"node 3: a member of root failover"):
         nodes.remove_node(cluster.root, 3)
     assert configuration.load_cluster(cluster.root).node(3)

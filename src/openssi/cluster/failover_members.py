@@ -1,0 +1,66 @@
+"""Changes of nodes while root failover is on: the engine reads its members from the boot image, and never from the table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from openssi.cluster import failover_settings
+from openssi.cluster.clustertab import Node
+from openssi.cluster.failover_settings import IN_LAYER, LAYER, MEMBERS
+from openssi.core import run
+from openssi.core.errors import Error
+from openssi.initrd import codecs
+
+_OFF = 'ssi-failover off, and a restart of the cluster, first: see "Change the members" in README.hardmounts'
+
+
+def require_no_member(root: Path, number: int) -> None:
+    """Raise Error if node ``number`` is a member: out of the cluster it would keep its key, its vote and its right to serve the root."""
+    settings = failover_settings.read_failover_settings(root)
+    named = (*settings.witnesses, *(copy.node for copy in settings.copies)) if settings else ()
+    if number in named or _list_roles(root, number):
+        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=_OFF)
+
+
+def check_member_change(root: Path, old: Node, new: Node) -> None:
+    """Raise Error if the line ``new`` takes from a member what the engine relies on, or lets a node serve a root that it cannot have."""
+    if new.initnode and not old.initnode:
+        require_root_copy(root, new.number)
+    readdressed, unbootable = new.ip != old.ip, old.bootdev and not new.bootdev
+    demoted = old.initnode and not new.initnode
+    roles = _list_roles(root, old.number) if readdressed or unbootable or demoted else []
+    for refused, reason in (
+        (readdressed and roles, f"the engine knows it as {old.ip}"),
+        (unbootable and roles, "it starts the engine from its boot device"),
+        (demoted and any(roles), "the engine would still give it the root"),
+    ):
+        if refused:
+            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=_OFF)
+
+
+def require_root_copy(root: Path, number: int) -> None:
+    """Raise Error if DRBD mirrors the root between two nodes, and node ``number`` is neither."""
+    settings = failover_settings.read_failover_settings(root)
+    if settings and not settings.partitions_of(number):
+        raise Error(f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=_OFF)
+
+
+def list_next_steps(root: Path, node: Node) -> Iterator[str]:
+    """Yield a line for each step that ``node``, which has just got the init flag, needs before it can take the root."""
+    if node.bootdev is None:
+        yield f"It may take over the root, so it needs a local boot device: ssi-chnode {node.number} --device DEVICE"
+    if failover_settings.read_failover_settings(root):
+        yield "The engine of root failover does not give it the root yet: ssi-failover update, then ssi-shutdown -r"
+
+
+def _list_roles(root: Path, number: int) -> list[bool]:
+    """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and this node's."""
+    lists = []
+    if (root / LAYER).exists():
+        segments = codecs.read_segments((root / LAYER).read_bytes(), f"/{LAYER}")
+        lists += [entry.content for segment in segments for entry in segment.entries if entry.name == MEMBERS]
+    if failover_settings.is_member(root):
+        lists.append(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S))
+    lines = [line.split() for text in lists for line in text.decode().splitlines()]
+    return [able == "1" for member, _, able in lines if member == str(number)]
