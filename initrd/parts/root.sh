@@ -11,9 +11,13 @@ mount_shared_root() {
     options="vers=4.2,addr=$ssi_server,clientaddr=${address%/*},hard,proto=tcp,timeo=50,retrans=2"
     options="$options,lookupcache=positive${ssi_opts:+,$ssi_opts}"
     say "mounting $ssi_server:/ as node $ssi_node"
+    advice="is the init node up, does it export the root to this address?"
+    if [ -e /run/ssi/failover ]; then
+        advice="root failover waits until the majority of node $(cut -d ' ' -f 1 /etc/failover.members | tr '\n' ' ')is up and one serves the root."
+        advice="$advice If the others are broken: switch them off, and boot a node that has the root's disk with ssi.alone (README.hardmounts)"
+    fi
     until output=$(mount -t nfs4 -o "$options" "$ssi_server:/" /root 2>&1); do
-        try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: };" \
-            "is the init node up, does it export the root to this address?"
+        try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: }; $advice"
     done
     failures=0
     role=node

@@ -56,3 +56,20 @@ def test_a_machine_that_left_the_cluster_is_not_the_node_of_its_old_entry(
     values = f"ssi_node=2 ssi_mac={entry} mac={card}\ngive_up() {{ echo refused; }}"
     printed = run.output(["sh", "-c", f"{part}\n{values}\nrequire_own_number"], timeout=60)
     assert printed == (b"refused\n" if refused else b"")
+
+
+@pytest.mark.parametrize("member", [True, False])
+def test_a_member_of_root_failover_names_the_members_that_it_waits_for_and_the_override(
+    tmp_path: Path, member: bool
+) -> None:
+    (tmp_path / "failover.members").write_text("1 10.0.0.1 1\n2 10.0.0.2 1\n5 10.0.0.5 0\n")
+    if member:
+        (tmp_path / "failover").touch()
+    part = (ROOT / "initrd/parts/root.sh").read_text()
+    for directory in ("/run/ssi/", "/etc/", "/sys/module/nfs/parameters/"):
+        part = part.replace(directory, f"{tmp_path}/")
+    stand_ins = 'hostname() { :; }\nload() { :; }\nsay() { :; }\nmount() { false; }\ntry_again() { echo "$*"; exit; }'
+    script = f"{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2\nmount_shared_root"
+    (line,) = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
+    assert ("majority of node 1 2 5 " in line and "ssi.alone" in line) == member
+    assert ("is the init node up" in line) != member
