@@ -89,12 +89,25 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
         )
 
 
-def list_drivers(members: Sequence[Node], settings: FailoverSettings, moved: Sequence[str] = ()) -> list[str]:
+def ask_drivers(number: int, disks: Sequence[str], warn: Callable[[str], None]) -> list[str]:
+    """Return the drivers of the watchdog of node ``number`` and of its ``disks``, and warn of softdog; Error when it lacks one of them."""
+    drivers = remote_commands.ask_node(number, [_DRIVERS, *disks])
+    if "softdog" in drivers:
+        warn(
+            f"node {number}: its watchdog is softdog, which does not reset a kernel that hangs: "
+            "two nodes may then write to the root (see README.hardmounts)"
+        )
+    return drivers
+
+
+def list_drivers(
+    members: Sequence[Node], settings: FailoverSettings, moved: Sequence[str], warn: Callable[[str], None]
+) -> list[str]:
     """Return the drivers of the members' watchdogs, of the root's disk and of the filesystems ``moved``, asked on each; Error names a member that lacks one."""
     drivers = set()
     for node in members:
         disks = [*settings.partitions_of(node.number), *moved] if node.initnode else []
-        drivers.update(remote_commands.ask_node(node.number, [_DRIVERS, *disks]))
+        drivers.update(ask_drivers(node.number, disks, warn))
     return [*sorted(drivers), *([MIRROR_DRIVER] if settings.copies else [])]
 
 

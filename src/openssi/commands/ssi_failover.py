@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +19,7 @@ from openssi.cluster import (
     localboot,
     moved_filesystems,
     power_control,
+    remote_commands,
     root_copies,
 )
 from openssi.cluster.configuration import Cluster
@@ -27,6 +28,8 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
+from openssi.core.network_links import parse_links
+from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test")
 
@@ -88,8 +91,7 @@ def main(argv: Sequence[str]) -> int:
     if options.action == "move" and (settings or failover_settings.is_member(root)):
         return _move(cluster, settings, options)
     if settings is None:
-        print(json.dumps({"on": False}) if options.json else "root failover is off: ssi-failover on")
-        return 0
+        return _answer_while_off(cluster, options)
     match options.action:
         case "off":
             return _switch_off(cluster, dry=options.dry_run)
@@ -108,12 +110,38 @@ def main(argv: Sequence[str]) -> int:
     return _print_state(cluster, settings, as_json=options.json)
 
 
+def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
+    if options.action == "test":
+        _check_fences(cluster, cluster.find(options.node).number)
+    elif options.action in ("move", *_OF_A_NODE):
+        raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
+    else:
+        print(json.dumps({"on": False}) if options.json else "root failover is off: ssi-failover on")
+    return 0
+
+
+def _check_fences(cluster: Cluster, number: int) -> None:
+    """Check without the engine that node ``number`` has a watchdog, and that its management board answers."""
+    print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, [], _warn))}")
+    askers = sorted({*_able(cluster), number})
+    if boards := [board for board in power_control.read_boards(cluster.root) if board.node == number]:
+        power_control.check_boards(askers, boards)
+        print(f"node {number}: its management board answers node {', '.join(map(str, askers))}")
+    else:
+        print(f"node {number}: has no management board in /{power_control.BOARDS}")
+    print("root failover is off, so the node was not reset: test it again when it is on")
+
+
 def _move(cluster: Cluster, settings: FailoverSettings | None, options: argparse.Namespace) -> int:
     target = cluster.find(options.node) if options.node else None
     if settings and settings.copies:
         _require_other_copy(cluster)
     print(failover_engine.move_root(_able(cluster), target, dry=options.dry_run))
     return 0
+
+
+def _warn(line: str) -> None:
+    print(f"warning: {line}", file=sys.stderr)
 
 
 def _able(cluster: Cluster) -> set[int]:
@@ -144,17 +172,17 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
         able = cluster.node(member.number).initnode
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")
     for line in moved_filesystems.list_missing(cluster) if serving else []:
-        print(f"warning: node {serving[0]} cannot mount {line}", file=sys.stderr)
+        _warn(f"node {serving[0]} cannot mount {line}")
     for line in failover_engine.list_failed_fences(report):
-        print(f"warning: {line}", file=sys.stderr)
+        _warn(line)
     if other:
-        print(f"warning: the other copy of the root cannot be served: {other}", file=sys.stderr)
+        _warn(f"the other copy of the root cannot be served: {other}")
     voters = [member.online for member in members]
     if settings.witness_host:
         voters.append(failover_engine.witness_votes())
         print(f"witness {settings.witness_host}: {'votes' if voters[-1] else 'does not answer'}")
     if 2 * (sum(voters) - 1) <= len(voters):
-        print(f"warning: {sum(voters)} of {len(voters)} vote: the next failure stops the cluster", file=sys.stderr)
+        _warn(f"{sum(voters)} of {len(voters)} vote: the next failure stops the cluster")
     return 0 if serving else 1
 
 
@@ -189,14 +217,14 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_c
             )
     moved = moved_filesystems.list_moved(cluster, members, settings)
     devices = [entry.device for entry in moved]
-    drivers = failover.list_drivers(members, settings, devices)
+    drivers = failover.list_drivers(members, settings, devices, _warn)
     for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
         failover.require_shared_disk(members, filesystem)
     if not dry:  # it writes a key to the disk, and removes it
         failover.require_reservations(members, settings)
     power_control.check_boards([node.number for node in members], power_control.read_boards(cluster.root))
-    for line in failover.list_lost_mounts(cluster):
-        print(f"warning: {line}", file=sys.stderr)
+    for line in (*failover.list_lost_mounts(cluster), *_list_missing_cards(cluster)):
+        _warn(line)
     names = ", ".join(str(node.number) for node in members)
     if dry:
         print(f"! node {names}: boot image with the HA layer and {' '.join(drivers)}, onto their boot devices")
@@ -217,6 +245,19 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_c
     failover.put_grub_aside(cluster.root)
     _sync_tree(cluster.root)
     print(f"node {names} take part in root failover from their next boot on: restart all together, ssi-shutdown -r")
+
+
+def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
+    """Yield a line for each node that may take the root, but cannot answer for the CVIP, which follows the root."""
+    if not (cvip := cluster.settings.cvip):
+        return
+    for number in sorted(_able(cluster)):
+        *_, listing = remote_commands.ask_node(number, ["ip", "-json", "address"])  # ssh may warn before it
+        if find_outside_card(cvip, parse_links(listing.encode())) is None:
+            yield (
+                f"node {number}: has no card in the network of the CVIP {cvip}: "
+                "the CVIP is gone while it serves the root (see README.CVIP)"
+            )
 
 
 def _switch_off(cluster: Cluster, *, dry: bool) -> int:
@@ -248,4 +289,4 @@ def _sync_tree(root: Path) -> None:
         with configuration.lock_cluster(root):
             boot_services.sync_boot_server(configuration.load_cluster(root))
     except (Error, OSError) as problem:
-        print(f"warning: {problem}; run ssi-ksync", file=sys.stderr)
+        _warn(f"{problem}; run ssi-ksync")

@@ -1,7 +1,8 @@
-"""ssi-failover --dry-run: each action says what it would do, and neither writes a file nor tells the engine."""
+"""ssi-failover: its warnings, and --dry-run, with which each action says what it would do, and neither writes a file nor tells the engine."""
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,13 +10,33 @@ import pytest
 from support import clusters, machine_tree
 from support.commands import run_command
 
-from openssi.cluster import failover, failover_engine, failover_settings, remote_commands
+from openssi.cluster import (
+    configuration,
+    failover,
+    failover_engine,
+    failover_settings,
+    parallel_commands,
+    power_control,
+    remote_commands,
+)
 from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.core import run
+from openssi.cluster.remote_commands import NodeResult
+from openssi.core import files, run
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
 IMAGES = "! node 1, 2, 3: boot image with the HA layer and i6300esb, onto their boot devices"
+
+
+@pytest.fixture(autouse=True)
+def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nodes 1 and 2 may serve the root, and all three have a boot device; root failover is off."""
+    cluster = clusters.make_members(tmp_path)
+    table = "".join(replace(node, bootdev=f"UUID={node.number}").line for node in cluster.nodes)
+    (tmp_path / "etc/clustertab").write_text(table)
+    (tmp_path / "etc/fstab").write_text("")
+    monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
+    monkeypatch.setattr(failover, "find_root_device", lambda: DISK)
 
 
 @pytest.mark.parametrize(
@@ -33,14 +54,9 @@ IMAGES = "! node 1, 2, 3: boot image with the HA layer and i6300esb, onto their 
 def test_a_dry_run_changes_nothing(
     words: str, line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    cluster = clusters.make_members(tmp_path)
-    table = "".join(replace(node, bootdev=f"UUID={node.number}").line for node in cluster.nodes)
-    (tmp_path / "etc/clustertab").write_text(table)
     if not words.startswith("on"):
         (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), reserve_disk=True).text)
     members = [EngineMember(number, online=True, serves=number == 1) for number in (1, 2, 3)]
-    monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
-    monkeypatch.setattr(failover, "find_root_device", lambda: DISK)
     monkeypatch.setattr(failover, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
     monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
@@ -49,3 +65,69 @@ def test_a_dry_run_changes_nothing(
     assert run_command("ssi-failover", [*words.split(), "--dry-run"], monkeypatch) == 0
     assert capsys.readouterr().out == f"{line}\n"
     assert machine_tree.picture(tmp_path) == before
+
+
+def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setattr(remote_commands, "ask_node", lambda number, _: ["softdog" if number == 2 else "i6300esb"])
+    assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("warning: node 2: its watchdog is softdog")
+
+
+@pytest.mark.parametrize(
+    ("watchdog", "board", "status", "says"),
+    [
+        (
+            0,
+            0,
+            0,
+            "node 2: has a watchdog: iTCO_wdt\nnode 2: its management board answers node 1, 2\nroot failover is off",
+        ),
+        (0, None, 0, "node 2: has a watchdog: iTCO_wdt\nnode 2: has no management board"),
+        (0, 1, 1, "node 1: cannot switch the power of node 2"),
+        (1, 0, 1, "node 2: no watchdog"),
+    ],
+)
+def test_watchdog_and_board_are_tested_before_root_failover_is_on(
+    watchdog: int,
+    board: int | None,
+    status: int,
+    says: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    def ask_board(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
+        assert argv[1:] == ["status", "2"] and board is not None
+        return [NodeResult(number, board, b"") for number in numbers]
+
+    lines = [f"{number} ipmi 10.9.0.{number} admin secret\n" for number in ((1,) if board is None else (1, 2))]
+    files.write_file(tmp_path / power_control.BOARDS, "".join(lines), mode=0o600)
+    answer = NodeResult(2, watchdog, b"no watchdog" if watchdog else b"iTCO_wdt")
+    monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: answer)
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", ask_board)
+    assert run_command("ssi-failover", ["test", "2"], monkeypatch) == status
+    assert says in capsys.readouterr()[status]
+
+
+@pytest.mark.parametrize("action", ["move", "standby", "unstandby"])
+def test_an_order_for_the_engine_fails_while_root_failover_is_off(
+    action: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_command("ssi-failover", [action, "2"], monkeypatch) == 1
+    assert f"{action}: root failover is off" in capsys.readouterr().err
+
+
+def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def answer(number: int, argv: list[str]) -> list[str]:
+        address = {"family": "inet", "local": "192.0.2.1" if number == 1 else f"10.0.0.{number}", "prefixlen": 24}
+        return [json.dumps([{"ifname": "eth0", "addr_info": [address]}]) if argv[0] == "ip" else "i6300esb"]
+
+    path = tmp_path / configuration.SETTINGS
+    path.write_text(f'cvip = "192.0.2.100"\n{path.read_text()}')
+    monkeypatch.setattr(remote_commands, "ask_node", answer)
+    assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("warning: node 2: has no card in the network of the CVIP 192.0.2.100")
