@@ -8,11 +8,17 @@ from dataclasses import replace
 
 from openssi.cluster import remote_commands
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import SERVED, SETTINGS, Copy, FailoverSettings, is_member
+from openssi.cluster.failover_settings import IN_LAYER, SERVED, SETTINGS, Copy, FailoverSettings, is_member
 from openssi.core.errors import Error
 
 _PROGRAM = "/usr/lib/openssi/mirror-disks"
 _OFF = "ssi-failover off, and a restart of the cluster, first"
+_REFUSED = "cs:StandAlone"  # in /proc/drbd; the HA layer never disconnects a copy, so DRBD has refused the other one
+_SPLIT_BRAIN = (
+    "split brain (StandAlone): it has writes that the served copy lacks; "
+    "they are lost when wipefs and ssi-failover on --copy fill it again: save them first, as README.drbd says"
+)
+_TIMEOUT_S = 10  # for a node that may still be starting
 
 
 def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[str]) -> FailoverSettings:
@@ -46,7 +52,7 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
 def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
     """Note that the copy of the init node is complete and the other one empty: DRBD fills it when both nodes have started.
 
-    The one that DRBD serves already is left alone.
+    The one that DRBD serves already is left alone, and waits for the other one again if it has refused that.
     """
     served = cluster.init_node.number if is_member(cluster.root) else None
     for copy in copies:
@@ -54,6 +60,8 @@ def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
             continue
         partitions = [f"/dev/disk/by-partuuid/{name.partition('=')[2]}" for name in (copy.disk, copy.metadata)]
         _call(cluster, copy.node, partitions, "make")
+    if served:
+        _ask(served, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(served)])
 
 
 def _call(cluster: Cluster, number: int, partitions: Sequence[str], *more: str) -> list[str]:
@@ -71,9 +79,16 @@ def _ask(number: int, command: Sequence[str]) -> list[str]:
     return remote_commands.ask_node(number, command, hint="see README.drbd")
 
 
-def query_other_copy(server: int) -> str:
-    """Return how the copy beside that of the node ``server`` is: empty if both are equal, else words for an administrator."""
-    return parse_other_copy("\n".join(_ask(server, ["cat", "/proc/drbd"])))
+def query_other_copy(server: int, others: Sequence[int] = ()) -> str:
+    """Return how the copy beside that of the node ``server`` is: empty if both are equal, else words for an administrator.
+
+    ``others`` has the node with that copy if it is up: it may be the only one that has found a split brain.
+    """
+    report = "\n".join(_ask(server, ["cat", "/proc/drbd"]))
+    for number in others if "cs:WFConnection" in report else ():
+        if _REFUSED.encode() in remote_commands.run_on_node(number, ["cat", "/proc/drbd"], timeout=_TIMEOUT_S).output:
+            return _SPLIT_BRAIN
+    return parse_other_copy(report)
 
 
 def parse_other_copy(report: str) -> str:
@@ -84,6 +99,8 @@ def parse_other_copy(report: str) -> str:
     connection, _, other = copy.groups()
     if other == "UpToDate":
         return ""
+    if _REFUSED in report:
+        return _SPLIT_BRAIN
     if progress := re.search(r"sync'ed:\s*([\d.]+)%", report):
         return f"{progress[1]} % are copied"
     return f"old, and not connected ({connection})" if connection != "Connected" else f"incomplete ({other})"

@@ -162,7 +162,9 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     report = failover_engine.read_engine_report()
     members = failover_engine.parse_engine_report(report)
     serving = [member.number for member in members if member.serves]
-    other = root_copies.query_other_copy(serving[0]) if settings.copies and serving else ""
+    ready_nodes = [member.number for member in members if member.online and not member.serves]
+    others = [copy.node for copy in settings.copies if copy.node in ready_nodes]
+    other = root_copies.query_other_copy(serving[0], others) if settings.copies and serving else ""
     if as_json:
         print(json.dumps({"on": True, "members": [vars(member) for member in members], "other-copy": other or None}))
         return 0 if serving else 1

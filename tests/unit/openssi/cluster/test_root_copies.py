@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 from support.tools import ROOT
@@ -12,6 +13,7 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.node_requests import NodeRequest
 from openssi.cluster.remote_commands import NodeResult
+from openssi.core import run
 from openssi.core.errors import Error
 
 SHARED = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
@@ -35,6 +37,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         match argv:
             case ["findmnt", *_]:
                 text = "/dev/vda1"
+            case [_, "/lib/failover/mirror", "reconnect", _]:
+                text = ""
             case ["blockdev", *_]:
                 text = "4096"
             case [_, kind, disk, metadata, "4096", *_] if kind in ("full", "empty"):
@@ -72,6 +76,8 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
     asked.clear()
     root_copies.prepare_copies(cluster, changed.copies)
     assert {line.split()[0] for line in asked if "mirror-disks" in line} == {"2"}
+    # After a split brain the served copy waits for no other one.
+    assert asked[-1] == "1 /usr/lib/openssi/in-layer /lib/failover/mirror reconnect 1"
     with pytest.raises(Error, match="node 1 has a copy already"):
         root_copies.find_copies(cluster, settings, ["1:/dev/sdc1:/dev/sdc2"])
     with pytest.raises(Error, match="on a shared disk"):
@@ -137,6 +143,38 @@ def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: 
 def test_the_other_copy_is_described_unless_both_are_equal(line: str, words: str) -> None:
     # /proc/drbd of DRBD 8.4
     assert root_copies.parse_other_copy(f"version: 8.4.11 (api:1/proto:86-101)\n{line}\n") == words
+
+
+@pytest.mark.parametrize(
+    ("served", "other", "split"),
+    [
+        ("StandAlone", "WFConnection", True),
+        ("WFConnection", "StandAlone", True),  # only the node that finds it first gives up
+        ("WFConnection", "WFConnection", False),
+        ("WFConnection", "", False),
+    ],
+)
+def test_a_split_brain_is_named_with_the_loss_and_the_remedy(
+    served: str, other: str, split: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def answer(number: int, *_: object, **__: object) -> NodeResult:
+        state = served if number == 1 else other
+        return NodeResult(number, 0 if state else 255, f" 0: cs:{state} ro:x ds:UpToDate/DUnknown".encode())
+
+    monkeypatch.setattr(remote_commands, "run_on_node", answer)
+    words = root_copies.query_other_copy(1, [2])
+    assert [part in words for part in ("split brain", "are lost", "ssi-failover on --copy")] == [split] * 3
+
+
+@pytest.mark.parametrize(("state", "calls"), [("StandAlone", 1), ("WFConnection", 0), ("Connected", 0)])
+def test_the_served_copy_is_connected_again_only_if_it_has_given_up(state: str, calls: int, tmp_path: Path) -> None:
+    (tmp_path / "failover.mirror").write_text("1 10.0.0.1 a b\n2 10.0.0.2 c d\n")
+    (tmp_path / "drbd").write_text(f" 0: cs:{state} ro:Primary/Unknown\n")
+    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
+    for directory in ("/etc/", "/proc/"):
+        script = script.replace(directory, f"{tmp_path}/")
+    printed = run.output(["sh", "-c", script, "mirror", "reconnect", "1"], timeout=60).decode()
+    assert printed.count("connect root ipv4:10.0.0.1:7788 ipv4:10.0.0.2:7788 ") == len(printed.splitlines()) == calls
 
 
 def test_an_old_copy_does_not_pass_for_the_shared_disk(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
