@@ -25,7 +25,7 @@ WITNESS_KEYS = "/etc/corosync/qnetd/nssdb"  # made when the package is installed
 
 
 def make_keys(debian: Chroot) -> Path:
-    """Make the keys by which nodes and witness know each other, as README.hardmounts says; return their directory."""
+    """Make the keys by which nodes and witness know each other, by the steps of the command in README.hardmounts; return their directory."""
     for line in (
         f"corosync-qdevice-net-certutil -i -c {WITNESS_KEYS}/qnetd-cacert.crt",
         "corosync-qdevice-net-certutil -r -n openssi",
