@@ -21,6 +21,7 @@ from openssi_build.upstream.chroot import Chroot
 pytestmark = pytest.mark.boot
 
 BALANCED = CvipSettings((), (PortWeight(80, 81),))
+_HTTP = "80:2=1 80:3=1"
 _MODULES = (
     "bridge",
     "ip_vs",
@@ -55,13 +56,13 @@ class Nodes:
 
 @pytest.fixture(scope="module")
 def nodes(project: Project, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    """Nodes of which 2 and 3 serve http at the CVIP, and at port 81 what they are sent."""
+    """Nodes of which 2 and 3 serve http at the CVIP, and all answer with their numbers at port 81."""
     needs("qemu-system-x86_64", "mmdebstrap")
     kernel = qualified_kernels.fetch_kernel(project)
     with Chroot(package_chroot.machine_base(root, cache)) as session:
         for name in ("cvip", "src"):
             session.copy_in(ROOT / name, f"/{name}")
-        for name in ("cvip_nodes.sh", "init_node.sh"):
+        for name in ("cvip_nodes.sh", "cvip_peer.py", "init_node.sh", "listens.py"):
             session.copy_in(ROOT / "tests/support/programs" / name, f"/{name}")
         session.copy_in(ROOT / "failover/layer/lib/failover/stop-outside", "/stop-outside")
         session.copy_in(ROOT / "failover/system/usr/lib/systemd/system/openssi-nfs.service.d", "/openssi-nfs.service.d")
@@ -70,11 +71,13 @@ def nodes(project: Project, root: Path, cache: Path, tmp_path_factory: pytest.Te
         session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
         with run_debian_machine(kernel, session, tmp_path_factory.mktemp("cvip"), _MODULES) as machine:
             cluster = Nodes(machine)
-            cluster.do(". /cvip_nodes.sh; for number in 1 2 3; do serve $number; done")
+            cluster.do(
+                "own_kernel=yes; . /cvip_nodes.sh; take_over 1 1 2 3; for number in 1 2 3; do serve $number; done"
+            )
             cluster.do("for number in 2 3; do on $number busybox httpd -p 80 -h /nodes/$number/www; done")
-            cluster.do("for number in 2 3; do on $number busybox nc -ll -p 81 -e cat & done")
+            cluster.do("for number in 1 2 3; do on $number python3 /cvip_peer.py serve '' 81 $number & done")
             cluster.write(BALANCED)
-            cluster.do("until_pool '80:2=1 80:3=1 81:2=1 81:3=1'")
+            cluster.do(f"until_pool '{_HTTP} 81:1=1 81:2=1 81:3=1'")
             yield cluster
 
 
@@ -82,11 +85,27 @@ def test_nodes_that_listen_answer_for_the_cluster(nodes: Nodes) -> None:
     assert nodes.do("ask 16") == "2 3"
 
 
-def test_an_open_connection_survives_a_new_director(nodes: Nodes) -> None:
-    nodes.do("mkfifo /said; on 9 busybox nc 10.0.0.100 81 </said >/heard & exec 3>/said")
-    nodes.do("say() { echo $1 >&3; until grep $1 /heard; do sleep 1; done; }; say first")
-    # the director begins without a list of connections
-    nodes.do("leave 1; while on 1 ip address show | grep -q 10.0.0.100; do sleep 1; done; serve 1; say second")
+def test_the_kernel_tells_the_daemon_of_each_listen_and_of_no_connection(nodes: Nodes) -> None:
+    nodes.do("ls /nodes/sys/kernel/tracing/instances/openssi-cvip-2 && ! grep 'looks at the sockets' /nodes/?.log")
+    assert nodes.do("on 2 python3 /listens.py").split() == ["listen", "close"]
+
+
+def test_all_open_connections_to_other_nodes_survive_the_director(nodes: Nodes) -> None:
+    nodes.do("open_connections 300")
+    before = nodes.do("cat /held")
+    nodes.do(f"switch_off 1; take_over 2 2 3; until_pool '{_HTTP} 81:2=1 81:3=1'")
+    assert set(before) == set("123")
+    assert nodes.do("use_connections; cat /held") == before.replace("1", "-")
+
+
+def test_connections_that_avoided_a_drained_node_survive_a_move_of_the_director(nodes: Nodes) -> None:
+    nodes.do(f"switch_on 1; take_over 2 1 2 3; until_pool '{_HTTP} 81:1=1 81:2=1 81:3=1'")
+    nodes.write(BALANCED.with_drained([3], drained=True))
+    nodes.do("until_pool '80:2=1 81:1=1 81:2=1'; open_connections 100")
+    before = nodes.do("cat /held")
+    nodes.do("take_over 1 1 2 3; until_pool '80:2=1 81:1=1 81:2=1'")
+    nodes.do("while on 2 ip address show eth0 | grep -q 10.0.0.100; do sleep 1; done")
+    assert nodes.do("use_connections; cat /held") == before
 
 
 def test_a_client_outside_sees_its_export_alone_and_keeps_its_lock_over_a_restart(nodes: Nodes) -> None:

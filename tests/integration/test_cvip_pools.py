@@ -83,14 +83,14 @@ pool
 _DIRECTOR = r"""
 root=/run/nodes/2
 rm $root/proc
-mkdir -p $root/proc/sys/net/ipv4/vs $root/proc/sys/net/ipv4/conf/all /run/nodes/shared/etc/openssi
+mkdir -p $root/proc/sys/net/ipv4/vs $root/proc/sys/net/ipv4/conf/all
 mount -t tmpfs tmpfs /usr/local/sbin # which is searched first
 printf '#!/bin/sh\n[ "$1" != --restore ] || cat >>/run/rules\n' >/usr/local/sbin/ipvsadm
 chmod 755 /usr/local/sbin/ipvsadm
 member() { printf '{"name": "%s", "addr": "10.0.0.%s:7946", "status": "alive", "tags": {"node": "%s"}}' $1 $1 $1; }
 echo "{\"members\": [$(member 2), $(member 3)]}" >$root/run/ssi/members.json
-sed -i 's/\t0\t-$/\t1\t-/' /run/nodes/shared/etc/clustertab
 balance
+never_without_3() { grep -q '10.0.0.3:80 -g -w 1' /run/rules && ! grep '10.0.0.3:80 -g -w 0' /run/rules; }
 state() { until grep -qF "$1" $root/run/ssi/cvip.json 2>/dev/null; do sleep 0.1; done; }
 """
 
@@ -104,7 +104,7 @@ echo 2 >/run/nodes/shared/etc/openssi/initnode
 state '"director": 2'
 kill -CONT $(cat /run/nodes/3.pid)
 until [ -s /run/rules ]; do sleep 0.1; done
-head -n 3 /run/rules | grep -q -- '-r 10.0.0.3:80'
+never_without_3
 """
 
 # It is the director, and serves the root again after both have waited for it; node 1 looks on.
@@ -122,7 +122,7 @@ kill -CONT $(cat /run/nodes/3.pid)
 state '{"2": 1, "3": 1}'
 leave 2
 while kill -0 $(cat /run/nodes/2.pid) 2>/dev/null; do sleep 0.1; done
-[ $(grep -c -- '-r 10.0.0.2:80' /run/rules) = $(grep -c -- '-r 10.0.0.3:80' /run/rules) ]
+never_without_3
 """
 
 # The interconnect's address is missing when the daemon opens its sockets: at its start, or when it reads the configuration again.

@@ -44,19 +44,17 @@ def first_client_port() -> int:
     return int(_CLIENT_PORTS.read_text().split()[0])
 
 
-def list_open_ports(address: str) -> frozenset[Port]:
-    """Return the ports at which programs accept what is sent to ``address``: bound to it, or to all addresses.
+def list_open_ports(address: str, protocol: str) -> frozenset[Port]:
+    """Return the ports of ``protocol`` at which programs accept what is sent to ``address``: bound to it, or to all addresses.
 
     Nothing tells a UDP server from a client that sends without a connection, whose port is first_client_port() or higher.
     """
     ports, packed = set(), socket.inet_aton(address)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:
-        for protocol in PROTOCOLS:
-            for family in (socket.AF_INET, socket.AF_INET6):
-                for message in _dump(kernel, protocol, family):
-                    number = _accepting_port(message, family, packed)
-                    if number:
-                        ports.add(Port(protocol, number))
+        for family in (socket.AF_INET, socket.AF_INET6):
+            for message in _dump(kernel, protocol, family):
+                if number := _accepting_port(message, family, packed):
+                    ports.add(Port(protocol, number))
     return frozenset(ports)
 
 

@@ -9,61 +9,24 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from openssi.cluster import configuration, load_figures, membership, service_address
 from openssi.cluster.node_datagrams import NodeDatagrams
-from openssi.core import files, run
+from openssi.core import files, listen_events, run
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import first_client_port, list_open_ports
+from openssi.core.listening_sockets import first_client_port
 from openssi.core.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, open_ports, port_weights, virtual_server
+from openssi.cvip.followed_file import FollowedFile
 from openssi.cvip.server_pings import ServerPings
+from openssi.cvip.socket_looks import SocketLooks, choose_pause
 
-_LOOK_S = 0.1  # a look at the sockets takes a fraction of a millisecond
-_DIRECTOR_LOOK_S = 0.05  # it pings the others, too
+_PING_S = 0.05
 _FULL_LOOK_S = 1.0  # for loads, nodes that are silent, and rules that somebody else has changed
-_LONGEST_PAUSE_S = 2.0  # others take a node for silent after open_ports.STALE_S
 _RELOAD_S = 10.0
 _TAKEOVER_S = 30.0  # in which every node's daemon has the root again, and reports
 _ANNOUNCED_S = (1.0, 5.0, 30.0)  # after a move, again: a switch may have missed the first one
 _LAST_SETTINGS = "run/ssi/cvip.toml"  # without a fault: a daemon that starts has them while there is one
-_Content = TypeVar("_Content")
-
-
-class FollowedFile(Generic[_Content]):
-    """A file that is read again when it has changed; while it is faulty, its last good content counts."""
-
-    def __init__(self, path: Path, read: Callable[[], _Content], first: _Content, say: Callable[[str], None]) -> None:
-        self._path, self._read, self._say = path, read, say
-        self._seen: tuple[int, int, int] | None = None
-        self._fault = ""
-        self.content = first
-
-    def follow(self) -> bool:
-        """Read the file if it is another one than the last time, and return True then."""
-        if self._identify() in (None, self._seen):
-            return False
-        self.read_again()
-        return True
-
-    def _identify(self) -> tuple[int, int, int] | None:
-        try:
-            status = self._path.stat()
-        except OSError:
-            return None
-        return status.st_ino, status.st_mtime_ns, status.st_size
-
-    def read_again(self) -> None:
-        """Read the content again; print an error in it once."""
-        self._seen = self._identify()
-        try:
-            self.content = self._read()
-            self._fault = ""
-        except Error as problem:
-            if str(problem) != self._fault:
-                self._fault = str(problem)
-                self._say(self._fault)
 
 
 class CvipNode:
@@ -79,7 +42,10 @@ class CvipNode:
             root / membership.MEMBERS, partial(membership.read_members, root), dict[int, membership.Member](), say
         )
         self._reports = open_ports.PortReports(number)
+        self._settings_seen = 0
         self._pings = ServerPings()
+        self._ping_due = 0.0
+        self._servers: list[str] = []  # whom the director pings
         self._silent: frozenset[str] = frozenset()
         self._state: cvip_state.CvipState | None = None
         self._director = 0
@@ -94,32 +60,53 @@ class CvipNode:
 
     def serve(self) -> None:
         """Serve until an exception ends this. The configuration is read again every ten seconds."""
-        with service_address.watch_addresses() as changes:
+        with service_address.watch_addresses() as changes, contextlib.ExitStack() as stack:
+            try:
+                events = stack.enter_context(listen_events.watch_listens(self._root, f"openssi-cvip-{self._number}"))
+            except OSError as problem:
+                self._say(f"{problem.filename}: {problem.strerror}: TCP ports are found by looks at the sockets")
+                events = None
+            looks = SocketLooks(self._address, events)
             while True:
                 self._cluster.read_again()
-                cluster = self._cluster.content
                 cvip_address.set_arp_options(self._root)
                 self._place_address()
-                end = time.monotonic() + _RELOAD_S
-                with NodeDatagrams(cluster, self._number) as datagrams:
-                    while time.monotonic() < end and not self._cluster.follow():
-                        began = time.process_time()
-                        changed = [
-                            self._settings.follow(),  # before the report: it has the balanced ports alone
-                            self._members.follow(),
-                            self._reports.report_ports(datagrams, self._balanced_ports()),
-                            self._ping_servers(cluster),
-                        ]
-                        if any(changed) or time.monotonic() >= self._full_look_due:
-                            self._follow(cluster)
-                        pause = choose_pause(time.process_time() - began, directs=self._director == self._number)
-                        self._listen(cluster, datagrams, changes, pause)
+                with NodeDatagrams(self._cluster.content, self._number) as datagrams:
+                    self._serve_cluster(self._cluster.content, datagrams, changes, looks)
+
+    def _serve_cluster(
+        self, cluster: configuration.Cluster, datagrams: NodeDatagrams, changes: socket.socket, looks: SocketLooks
+    ) -> None:
+        """Serve until it is time to read the configuration again."""
+        end, changed = time.monotonic() + _RELOAD_S, True
+        while (now := time.monotonic()) < end:
+            due = min(looks.due, self._ping_due) if self._servers else looks.due
+            news = [datagrams.fileno(), changes.fileno(), *looks.descriptors]
+            ready = select.select(news, [], [], 0 if changed else max(0.0, due - now))[0]
+            if changes.fileno() in ready:
+                service_address.wait_for_change(changes)
+                self._place_address()
+            if set(ready) & set(looks.descriptors):
+                looks.hasten()
+            changed |= datagrams.fileno() in ready and self._reports.receive_report(datagrams)
+            if time.monotonic() >= looks.due:
+                with looks.look() as ports:
+                    if self._cluster.follow():
+                        return
+                    changed |= self._report(datagrams, ports)
+            if self._servers and time.monotonic() >= self._ping_due:
+                changed |= self._ping_servers()
+            if changed or time.monotonic() >= self._full_look_due:
+                began, changed = time.process_time(), False
+                self._follow(cluster)
+                self._full_look_due = time.monotonic() + choose_pause(time.process_time() - began, _FULL_LOOK_S)
 
     def _read_cluster(self) -> configuration.Cluster:
         cluster = configuration.load_cluster(self._root)
         director = cvip_state.director_number(cluster)
         if self._director and director == self._number != self._director:
             self._silence_counts = time.monotonic() + _TAKEOVER_S
+            self._reports.forget_report(self._director)  # it may be dead, and was never pinged from here
         self._director = director
         return cluster
 
@@ -128,21 +115,18 @@ class CvipNode:
         files.write_if_changed(self._root / _LAST_SETTINGS, settings.text)
         return settings
 
-    def _balanced_ports(self) -> open_ports.OpenPorts:
-        """Return the ports of the CVIP that this node serves."""
-        if not self._connected:
-            return open_ports.OpenPorts()
+    def _report(self, datagrams: NodeDatagrams, ports: open_ports.OpenPorts) -> bool:
+        """Report those of the open ``ports`` that this node serves at the CVIP; return True if they, or the members, have changed."""
+        self._settings_seen += self._settings.follow()
         balances, first = self._settings.content.balances, first_client_port()
-        return open_ports.OpenPorts(
-            port for port in list_open_ports(self._address) if balances(port, self._number, first)
-        )
+        served = open_ports.OpenPorts(port for port in ports if self._connected and balances(port, self._number, first))
+        return self._members.follow() | self._reports.report_ports(datagrams, served, self._settings_seen)
 
-    def _ping_servers(self, cluster: configuration.Cluster) -> bool:
-        """On the director ask the other nodes that serve whether they live; return True if others than before are silent."""
-        before, servers = self._silent, set[int]()
-        if self._state and self._state.director == self._number:
-            servers = {number for pool in self._state.pools.values() for number in pool} - {self._number}
-        self._silent = self._pings.ping_servers([node.ip for node in cluster.nodes if node.number in servers])
+    def _ping_servers(self) -> bool:
+        """Ask the other nodes that serve whether they live; return True if others than before are silent."""
+        before, began = self._silent, time.process_time()
+        self._silent = self._pings.ping_servers(self._servers)
+        self._ping_due = time.monotonic() + choose_pause(time.process_time() - began, _PING_S)
         return self._silent != before
 
     def withdraw(self) -> None:
@@ -154,20 +138,6 @@ class CvipNode:
         virtual_server.update_table(self._root, self._address, {}, ())
         (self._root / cvip_state.FILE).unlink(missing_ok=True)
 
-    def _listen(
-        self, cluster: configuration.Cluster, datagrams: NodeDatagrams, changes: socket.socket, seconds: float
-    ) -> None:
-        """Follow the reports of other nodes and the changes of cards for ``seconds``."""
-        due = time.monotonic() + seconds
-        news = [datagrams.fileno(), changes.fileno()]
-        while (seconds_left := due - time.monotonic()) > 0:
-            ready = select.select(news, [], [], seconds_left)[0]
-            if changes.fileno() in ready:
-                service_address.wait_for_change(changes)
-                self._place_address()
-            if datagrams.fileno() in ready and self._reports.receive_report(datagrams):
-                self._follow(cluster)
-
     def _follow(self, cluster: configuration.Cluster) -> None:
         """Save the pools if they have changed, and make the kernel follow them."""
         self._settings.read_again()  # to open a file is to see its changes; NFS may answer stat from its cache for a minute
@@ -175,7 +145,6 @@ class CvipNode:
         # It has waited for the root, as all others have: their last reports are old.
         if now > self._full_look_due + open_ports.STALE_S / 2:
             self._silence_counts = now + _TAKEOVER_S
-        self._full_look_due = now + _FULL_LOOK_S
         states = {number: member.state for number, member in self._members.content.items()}
         reports = self._reports.recent_reports()
         living_reports = {
@@ -194,6 +163,10 @@ class CvipNode:
         if present != self._state:
             files.write_file(self._root / cvip_state.FILE, cvip_state.format_state(present), durable=False)
             self._state = present
+        others = {number for pool in served.values() for number in pool} - {self._number}
+        self._servers = [node.ip for node in cluster.nodes if node.number in others and self._director == self._number]
+        if not self._servers:
+            self._ping_servers()  # forgets the last ones
         ready = self._director != self._number or self._has_heard_all(states, living_reports)
         if ready and now >= self._director_due:
             try:
@@ -218,16 +191,14 @@ class CvipNode:
         """On the director make the kernel's table follow the pools; on a node that was the director remove it."""
         directs = present.director == self._number
         addresses = {node.number: node.ip for node in cluster.nodes}
-        servers = {
-            port: {addresses[number]: weight for number, weight in pool.items()} for port, pool in present.pools.items()
-        }
+        shares = cvip_state.plan_shares(self._settings.content, present.pools, addresses) if directs else {}
         if directs and not self._directs:
             virtual_server.set_options(self._root)
         # A node that is only silent keeps its open connections.
-        reachable = [address for number, address in addresses.items() if number not in dead]
-        virtual_server.update_table(self._root, self._address, *((servers, reachable) if directs else ({}, ())))
+        reachable = [address for number, address in addresses.items() if directs and number not in dead]
+        virtual_server.update_table(self._root, self._address, shares, reachable)
         if directs != self._directs:
-            self._directs = directs
+            self._directs, self._announcements = directs, []
             self._place_address()
 
     def _place_address(self) -> None:
@@ -255,14 +226,6 @@ class CvipNode:
                 self._announcements = [time.monotonic() + delay for delay in _ANNOUNCED_S]
         except (Error, OSError) as problem:
             self._say(f"{card}: {problem}")  # it was renamed or removed at this moment; that is the next change
-
-
-def choose_pause(look_s: float, *, directs: bool) -> float:
-    """Return the seconds until the next look at the sockets, after one that took ``look_s`` seconds of the processor.
-
-    The daemon has priority over sshd and the membership: on a slow node it pauses 19 times as long as it looks, up to a limit.
-    """
-    return min(max(19 * look_s, _DIRECTOR_LOOK_S if directs else _LOOK_S), _LONGEST_PAUSE_S)
 
 
 def _last_settings(root: Path) -> port_weights.CvipSettings:

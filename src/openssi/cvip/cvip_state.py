@@ -13,9 +13,11 @@ from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
 from openssi.cvip.open_ports import OpenPorts
 from openssi.cvip.port_weights import CvipSettings
+from openssi.cvip.virtual_server import Share, Shares
 
 FILE = "run/ssi/cvip.json"
 Pools = dict[Port, dict[int, int]]  # the weight of each node that listens; 0: it gets no new connections
+_MOST_RESERVED = 200  # times the places of those that serve: the kernel tries 4093 places at random before it gives up
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,17 @@ def plan_pools(
         if any(weight for node, weight in pool.items() if node not in silent):
             pool.update({node: 0 for node in pool if node in silent})
     return dict(sorted(pools.items()))
+
+
+def plan_shares(settings: CvipSettings, pools: Pools, addresses: Mapping[int, str]) -> Shares:
+    """Return the shares in the kernel's table of the nodes with ``addresses``, by their numbers: also of those that don't serve now."""
+    shares = {}
+    for port, pool in pools.items():
+        reserved = {node: weight for node in sorted(addresses) if (weight := settings.weight(port.number, node))}
+        if sum(reserved.values()) > _MOST_RESERVED * sum(pool.values()) > 0:
+            reserved = {node: weight for node, weight in reserved.items() if node in pool}
+        shares[port] = {addresses[node]: Share(pool.get(node, 0), weight) for node, weight in reserved.items()}
+    return shares
 
 
 def format_state(state: CvipState) -> str:

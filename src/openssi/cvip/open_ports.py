@@ -1,7 +1,8 @@
 """The ports at which each node accepts connections to the CVIP, as it reports them to all others by node_datagrams.
 
-A node reports when its ports change, and each second. Whether it lives is for the membership to say; only where that is
-silent, a node that has reported nothing for some seconds counts as gone.
+A node reports when its ports change, and each second. It also reports when it has seen new settings, which the others' NFS clients
+hide for a time. Whether it lives is for the membership to say; only where that is silent, a node that has reported nothing for some
+seconds counts as gone.
 """
 
 from __future__ import annotations
@@ -19,11 +20,10 @@ _TIMES = 3  # that a change is reported, in case a datagram is lost
 OpenPorts = frozenset[Port]
 
 
-def encode_ports(ports: Collection[Port]) -> bytes:
-    """Return ``ports`` as a datagram."""
-    return json.dumps(
-        {protocol: sorted(port.number for port in ports if port.protocol == protocol) for protocol in PROTOCOLS}
-    ).encode()
+def encode_ports(ports: Collection[Port], settings: int = 0) -> bytes:
+    """Return ``ports`` as a datagram, which is another one for each number of ``settings`` that the node has seen."""
+    numbers = {protocol: sorted(port.number for port in ports if port.protocol == protocol) for protocol in PROTOCOLS}
+    return json.dumps({**numbers, "settings": settings}).encode()
 
 
 def decode_ports(datagram: bytes) -> OpenPorts:
@@ -46,21 +46,23 @@ class PortReports:
 
     def __init__(self, own: int) -> None:
         self._own = own
-        self._reports: dict[int, tuple[OpenPorts, float]] = {}
+        self._reports: dict[int, tuple[bytes, OpenPorts]] = {}
+        self._times: dict[int, float] = {}
         self._left = 0  # reports of the last change that are still to be sent
         self._due = 0.0
 
-    def report_ports(self, datagrams: NodeDatagrams, ports: OpenPorts) -> bool:
-        """Take the ``ports`` of this node, and return True for a change; report that, or when a second has passed."""
-        now = time.monotonic()
-        changed = self._own not in self._reports or ports != self._reports[self._own][0]
-        if changed:
+    def report_ports(self, datagrams: NodeDatagrams, ports: OpenPorts, settings: int) -> bool:
+        """Take the ``ports`` of this node and the number of ``settings`` that it has seen, and return True for a change.
+
+        Report that, or when a second has passed.
+        """
+        datagram = encode_ports(ports, settings)
+        if changed := self._take(self._own, datagram):
             self._left = _TIMES
-        self._reports[self._own] = (ports, now)
-        if self._left or now >= self._due:
+        if self._left or time.monotonic() >= self._due:
             self._left = max(0, self._left - 1)
-            self._due = now + PERIOD_S
-            datagrams.send(encode_ports(ports))
+            self._due = time.monotonic() + PERIOD_S
+            datagrams.send(datagram)
         return changed
 
     def report_end(self, datagrams: NodeDatagrams) -> None:
@@ -69,19 +71,25 @@ class PortReports:
             datagrams.send(encode_ports(()))
 
     def receive_report(self, datagrams: NodeDatagrams) -> bool:
-        """Receive a datagram; return True if another node reports other ports than before."""
+        """Receive a datagram; return True if another node reports something else than before."""
         if (received := datagrams.receive()) is None or received[0] == self._own:
             return False
-        node, datagram = received
         try:
-            ports = decode_ports(datagram)
+            return self._take(*received)
         except ValueError:
             return False  # a node's load
-        changed = node not in self._reports or ports != self._reports[node][0]
-        self._reports[node] = (ports, time.monotonic())
+
+    def _take(self, node: int, datagram: bytes) -> bool:
+        if changed := node not in self._reports or datagram != self._reports[node][0]:
+            self._reports[node] = (datagram, decode_ports(datagram))
+        self._times[node] = time.monotonic()
         return changed
+
+    def forget_report(self, node: int) -> None:
+        """Take ``node`` for silent until it reports again."""
+        self._reports.pop(node, None)
 
     def recent_reports(self) -> dict[int, OpenPorts]:
         """Return the ports of each node that has reported them within some seconds."""
         limit = time.monotonic() - STALE_S
-        return {node: ports for node, (ports, when) in self._reports.items() if when >= limit}
+        return {node: ports for node, (_, ports) in self._reports.items() if self._times[node] >= limit}

@@ -1,14 +1,15 @@
 """The table of the kernel's IP Virtual Server on the director: read from /proc/net/ip_vs, changed by ipvsadm(8).
 
-The server is chosen from the client's address and port by a table that depends on the servers alone (scheduler mh). So a
-new director sends the packets of open connections where the old one did, once net.ipv4.vs.sloppy_tcp is 1.
+The server is chosen from the client's address and port by a table that depends on the servers, their order and their last weights
+that were not 0 (scheduler mh). So every node that may serve a port is in it, also while it does not. Then a new director has the
+same table, and sends the packets of open connections where the old one did, once net.ipv4.vs.sloppy_tcp is 1.
 """
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 from pathlib import Path
 
 from openssi.core import run
@@ -36,7 +37,16 @@ class RealServer:
     connections: int = 0
 
 
+@dataclass(frozen=True)
+class Share:
+    """What a server is to have: ``weight`` for new connections; while that is 0, the places in the table that ``reserved`` gives."""
+
+    weight: int
+    reserved: int
+
+
 Table = dict[Port, dict[str, RealServer]]  # by the server's address
+Shares = Mapping[Port, Mapping[str, Share]]
 
 
 def parse_table(text: str, address: str) -> Table:
@@ -61,46 +71,44 @@ def _parse_endpoint(text: str) -> tuple[str, int]:
     if text.startswith("["):
         return "", 0
     address, _, port = text.partition(":")
-    return str(IPv4Address(int(address, 16))), int(port, 16)
+    return socket.inet_ntoa(bytes.fromhex(address)), int(port, 16)
 
 
-def plan_rules(
-    address: str, table: Table, servers: Mapping[Port, Mapping[str, int]], living: Collection[str]
-) -> list[str]:
-    """Return the lines for ``ipvsadm --restore`` that turn ``table`` into ``servers``: weights by address and port.
+def plan_rules(address: str, table: Table, shares: Shares, living: Collection[str]) -> list[str]:
+    """Return the lines for ``ipvsadm --restore`` that turn ``table`` into ``shares``.
 
-    A server that is not in its pool any more stays, without new connections, while it is ``living`` and has open ones.
+    A server without a share stays, without new connections, while it is ``living`` and has open ones. One that is not living
+    is removed while it has open ones, which ends them.
     """
     rules = []
-    for port, weights in servers.items():
+    for port in dict.fromkeys([*shares, *table]):
         service = f"{_PROTOCOL_OPTIONS[port.protocol]} {address}:{port.number}"
-        present = table.get(port)
-        if present is None:
-            rules.append(f"-A {service} {_SERVICE_OPTIONS[port.protocol]}")
-        for server, weight in weights.items():
-            old = (present or {}).get(server)
-            if old is None or old.weight != weight:
-                rules.append(f"{'-a' if old is None else '-e'} {service} -r {server}:{port.number} -g -w {weight}")
-    for port, present in table.items():
-        service = f"{_PROTOCOL_OPTIONS[port.protocol]} {address}:{port.number}"
-        old_servers = {server: old for server, old in present.items() if server not in servers.get(port, {})}
-        busy = {server for server, old in old_servers.items() if old.connections and server in living}
-        if port not in servers and not busy:
+        present, wanted = table.get(port, {}), dict(shares.get(port, {}))
+        for server in [server for server, old in present.items() if old.connections]:
+            if server in living:
+                wanted.setdefault(server, Share(0, 0))
+            else:
+                wanted.pop(server, None)
+        if not wanted:
             rules.append(f"-D {service}")
             continue
-        for server, old in old_servers.items():
-            if server not in busy:
-                rules.append(f"-d {service} -r {server}:{port.number}")
-            elif old.weight:
-                rules.append(f"-e {service} -r {server}:{port.number} -g -w 0")
+        if port not in table:
+            rules.append(f"-A {service} {_SERVICE_OPTIONS[port.protocol]}")
+        for server, share in wanted.items():
+            real = f"{service} -r {server}:{port.number} -g -w"
+            if server not in present or present[server].weight != share.weight:
+                rules.append(f"{'-e' if server in present else '-a'} {real} {share.weight or share.reserved}")
+                if share.reserved and not share.weight:
+                    rules.append(f"-e {real} 0")
+        rules += [f"-d {service} -r {server}:{port.number}" for server in present if server not in wanted]
     return rules
 
 
-def update_table(root: Path, address: str, servers: Mapping[Port, Mapping[str, int]], living: Collection[str]) -> None:
+def update_table(root: Path, address: str, shares: Shares, living: Collection[str]) -> None:
     """Make the kernel distribute connections to ``address`` as plan_rules() has it; Error if ipvsadm fails."""
     path = root / _TABLE
     table = parse_table(path.read_text(), address) if path.exists() else {}
-    if rules := plan_rules(address, table, servers, living):
+    if rules := plan_rules(address, table, shares, living):
         run.run(["ipvsadm", "--restore"], input="".join(f"{rule}\n" for rule in rules).encode(), timeout=run.PATIENCE_S)
 
 

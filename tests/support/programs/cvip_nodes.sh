@@ -1,7 +1,7 @@
 #!/bin/sh
 # Read by the shell of a machine of its own: a cluster of three nodes and a client on one network, each in a network namespace. Node 1 is
 # the director of the CVIP 10.0.0.100, the client is 9. Each has its own files in $nodes/N, which the
-# reader may set, as the daemon's program.
+# reader may set, as the daemon's program. With $own_kernel the daemons get the kernel's events.
 export PYTHONPATH="${PYTHONPATH:-/src}"
 nodes=${nodes:-/nodes}
 serve_cvip=${serve_cvip:-/cvip/serve-cvip}
@@ -69,17 +69,48 @@ separate() {
     done
 }
 
-# until_pool TEXT: wait until the director's kernel has these servers, as PORT:NODE=WEIGHT
+# until_pool TEXT: wait until the director's kernel gives new connections to these servers, as PORT:NODE=WEIGHT
 until_pool() {
-    until [ "$(on 1 ipvsadm -Sn | sed -n 's/^-a -. [^:]*:\([0-9]*\) -r 10.0.0.\([0-9]*\).* -w \(.*\)/\1:\2=\3/p' | sort | xargs)" = "$1" ]; do
+    until [ "$(on "$director" ipvsadm -Sn | sed -n 's/^-a -t [^:]*:\([0-9]*\) -r 10.0.0.\([0-9]*\).* -w \([1-9].*\)/\1:\2=\3/p' | sort | xargs)" = "$1" ]; do
         sleep 1
     done
 }
 
-mkdir -p /run/netns "$nodes/shared/etc" "$nodes/shared/cluster/etc"
+# open_connections COUNT: the client keeps so many to port 81; then, and after use_connections, /held has the node that answers each
+open_connections() {
+    : >/held
+    nsenter --net=/run/netns/node9 python3 /cvip_peer.py hold 10.0.0.100 81 "$1" >>/held &
+    holder=$!
+    until [ -s /held ]; do sleep 1; done
+}
+use_connections() {
+    : >/held
+    kill -USR1 "$holder"
+    until [ -s /held ]; do sleep 1; done
+}
+
+# take_over N UP...: node N has the root from now on, and the membership knows the nodes UP
+take_over() {
+    director=$1
+    shift
+    for number; do
+        printf '{"name": "%s", "addr": "10.0.0.%s:7946", "status": "alive", "tags": {"node": "%s"}}\n' "$number" "$number" "$number"
+    done | paste -s -d , | sed 's/.*/{"members": [&]}/' >"$nodes/members.json"
+    for number; do cp "$nodes/members.json" "$nodes/$number/run/ssi/"; done
+    echo "$director" >"$nodes/initnode"
+    mv "$nodes/initnode" "$nodes/shared/etc/openssi/"
+}
+
+# switch_off N: its cable is out, and its daemon does nothing any more; switch_on N: both work again, and its kernel has no table
+switch_off() { ip link set "port$1" down && kill -STOP "$(cat "$nodes/$1.pid")"; }
+switch_on() { on "$1" ipvsadm --clear && kill -CONT "$(cat "$nodes/$1.pid")" && ip link set "port$1" up; }
+
+[ -z "${own_kernel:-}" ] || mount --mkdir -t tracefs tracefs "$nodes/sys/kernel/tracing"
+director=1
+mkdir -p /run/netns "$nodes/shared/etc/openssi" "$nodes/shared/cluster/etc"
 {
     printf '1\t10.0.0.1\t52:54:00:00:00:01\tP\t1\t-\n'
-    printf '2\t10.0.0.2\t52:54:00:00:00:02\tP\t0\t-\n'
+    printf '2\t10.0.0.2\t52:54:00:00:00:02\tP\t1\t-\n'
     printf '3\t10.0.0.3\t52:54:00:00:00:03\tP\t0\t-\n'
 } >"$nodes/shared/etc/clustertab"
 printf '%s = "%s"\n' interconnect 10.0.0.0/24 service-address 10.0.0.254 cvip 10.0.0.100 >"$nodes/shared/cluster/etc/cluster.toml"
@@ -87,7 +118,7 @@ ip link add switch type bridge
 ip link set switch up
 for number in 1 2 3 9; do
     mkdir -p "$nodes/$number/run/ssi" "$nodes/$number/www"
-    ln -s /proc ../shared/etc ../shared/cluster "$nodes/$number/"
+    ln -s /proc ../sys ../shared/etc ../shared/cluster "$nodes/$number/"
     echo $number | tee "$nodes/$number/run/ssi/nodenum" >"$nodes/$number/www/number"
     ip netns add "node$number"
     ip link add "port$number" type veth peer name eth0 netns "node$number"

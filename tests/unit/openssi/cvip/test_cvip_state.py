@@ -13,6 +13,7 @@ from openssi.cvip import cvip_state, original_settings, port_weights
 from openssi.cvip.cvip_state import CvipState, plan_pools
 from openssi.cvip.open_ports import decode_ports, encode_ports
 from openssi.cvip.port_weights import CvipSettings, PortWeight
+from openssi.cvip.virtual_server import Share
 
 HTTP, DNS = Port("tcp", 80), Port("udp", 53)
 STATE = CvipState("192.0.2.100", 1, {HTTP: {1: 1, 2: 2, 3: 0}, DNS: {2: 1}})
@@ -81,3 +82,13 @@ def test_the_address_of_the_old_configuration_is_named_while_it_is_another(tmp_p
     assert original_settings.original_lines(tmp_path, "192.0.2.100") == []
     (line,) = original_settings.original_lines(tmp_path, None)
     assert line.startswith('/etc/cvip.conf: 192.0.2.100 is not served: put cvip = "192.0.2.100" into')
+
+
+def test_the_kernel_s_table_has_the_same_places_whoever_serves() -> None:
+    http, addresses = Port("tcp", 80), {4: "d", 3: "c", 2: "b", 1: "a"}
+    settings = CvipSettings((), (PortWeight(80, 80, 2), PortWeight(80, 80, 0, (4,))))
+    shares = cvip_state.plan_shares(settings, {http: {3: 2}}, addresses)
+    assert list(shares[http].items()) == [("a", Share(0, 2)), ("b", Share(0, 2)), ("c", Share(2, 2))]
+    # the kernel would not find the few places of the one that serves
+    heavy = settings.with_rule(PortWeight(80, 80, 1000, (1,)))
+    assert cvip_state.plan_shares(heavy, {http: {3: 2}}, addresses) == {http: {"c": Share(2, 2)}}

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from openssi.core.listening_sockets import Port
-from openssi.cvip.virtual_server import RealServer, parse_table, plan_rules
+from openssi.cvip.virtual_server import RealServer, Share, parse_table, plan_rules
 
 CVIP = "10.0.0.100"
 HTTP, DNS = Port("tcp", 80), Port("udp", 53)
+BOTH = ["10.0.0.2", "10.0.0.3"]
 # as Linux 6.12 prints it
 TEXT = """IP Virtual Server version 1.2.1 (size=4096)
 Prot LocalAddress:Port Scheduler Flags
@@ -32,24 +33,30 @@ def test_the_table_has_the_services_of_the_cvip_alone_and_not_its_nfs_server() -
     assert parse_table(TEXT, CVIP) == TABLE
 
 
-def test_a_new_port_gets_a_service_and_a_table_that_is_right_no_rule() -> None:
-    servers = {HTTP: {"10.0.0.2": 1, "10.0.0.3": 0}}
-    assert plan_rules(CVIP, {}, servers, ["10.0.0.2", "10.0.0.3"]) == [
+def test_a_new_port_gets_a_service_with_places_for_who_does_not_serve_and_a_table_that_is_right_no_rule() -> None:
+    shares = {HTTP: {"10.0.0.2": Share(1, 1), "10.0.0.3": Share(0, 4)}}
+    assert plan_rules(CVIP, {}, shares, BOTH) == [
         "-A -t 10.0.0.100:80 -s mh -b mh-port,mh-fallback",
         "-a -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 1",
-        "-a -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
+        "-a -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 4",
+        "-e -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
     ]
-    assert plan_rules(CVIP, TABLE, {HTTP: {"10.0.0.3": 1, "10.0.0.2": 2}, DNS: {"10.0.0.2": 1}}, []) == []
+    shares = {HTTP: {"10.0.0.3": Share(1, 1), "10.0.0.2": Share(2, 1)}, DNS: {"10.0.0.2": Share(1, 1)}}
+    assert plan_rules(CVIP, TABLE, shares, BOTH) == []
 
 
-def test_a_server_that_stopped_listening_keeps_its_open_connections_while_it_lives() -> None:
-    servers = {HTTP: {"10.0.0.2": 1}}
-    assert plan_rules(CVIP, TABLE, servers, ["10.0.0.2", "10.0.0.3"]) == [
+def test_a_server_without_a_share_keeps_its_open_connections_while_it_lives() -> None:
+    assert plan_rules(CVIP, TABLE, {HTTP: {"10.0.0.2": Share(1, 1)}}, BOTH) == [
         "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 1",
         "-e -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
         "-D -u 10.0.0.100:53",
     ]
-    assert "-d -t 10.0.0.100:80 -r 10.0.0.3:80" in plan_rules(CVIP, TABLE, servers, ["10.0.0.2"])
+
+
+def test_a_dead_server_is_removed_only_to_end_its_connections() -> None:
+    table = {HTTP: {"10.0.0.2": RealServer(0), "10.0.0.3": RealServer(0, 7)}}
+    shares = {HTTP: dict.fromkeys(BOTH, Share(0, 1))}
+    assert plan_rules(CVIP, table, shares, []) == ["-d -t 10.0.0.100:80 -r 10.0.0.3:80"]
 
 
 def test_a_service_goes_with_its_last_server() -> None:
