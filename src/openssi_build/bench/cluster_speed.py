@@ -19,7 +19,7 @@ from openssi.cluster.load_figures import Load
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture
-from openssi_build.bench import cvip_pools, cvip_requests, measure
+from openssi_build.bench import cvip_speed, measure
 from openssi_build.bench.measure import BenchRow
 from openssi_build.packages.source_package import make_build_chroot
 from openssi_build.project import Project
@@ -33,7 +33,6 @@ _RACK_S = 3.0
 _FAN_OUT_RATIO = 2.0
 _LIBRARY_US = 20.0
 _QUESTION_US = 1000.0
-_POOL_MS = 300.0
 _PLACED_RATIO = 1.2
 # Node 2 is an sshd on the loopback interface; then the command that follows.
 _SECOND_NODE = r"""
@@ -82,10 +81,7 @@ def bench_cluster(project: Project, *, members: bool = True) -> bool:
         more = measure_members(project, NODES)
         measure.print_rows(f"{NODES} members in one network namespace, load {os.getloadavg()[0]:.1f}", more)
         rows += more
-    more = measure_cvip(project.root)
-    measure.print_rows("the CVIP with three nodes in network namespaces, 99 of 100 changes", more)
-    rows += more
-    more = [cvip_requests.measure_requests(project)]
+    more = cvip_speed.measure_cvip(project)
     measure.print_rows("the CVIP with three nodes in one machine", more)
     rows += more
     more = measure_library(project)
@@ -225,18 +221,6 @@ def measure_members(project: Project, count: int) -> list[BenchRow]:
         ]  # fmt: skip
         figures = json.loads(run.output(argv, env={"PYTHONPATH": str(project.root / "src")}, timeout=1200))
     return [_row(name, value) for name, value in figures.items()]
-
-
-def measure_cvip(root: Path, *, times: int = 200) -> list[BenchRow]:
-    """Return how long the director's pools take to follow a server that comes, goes or dies, against their bar."""
-    env = {
-        "PYTHONPATH": str(root / "src"), "nodes": "/run/nodes", "serve_cvip": str(root / "cvip/serve-cvip"),
-        "script": str(root / "tests/support/programs/cvip_nodes.sh"), "python": sys.executable, "times": str(times),
-    }  # fmt: skip
-    user = ["--user", "--map-root-user"] if os.geteuid() != 0 else []
-    argv = ["unshare", *user, "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"]
-    figures = json.loads(run.output([*argv, "sh", "-c", cvip_pools.SCRIPT], env=env, timeout=1200))
-    return [BenchRow(name, value, "at most", _POOL_MS, "ms", 1.0) for name, value in figures.items()]
 
 
 def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:

@@ -1,7 +1,7 @@
-"""How fast the director of the CVIP follows its servers, in a cluster of network namespaces (tests/support/programs/cvip_nodes.sh).
+"""Run in the machine of cvip_speed: how fast the director of the CVIP follows its servers.
 
-Run as a program on node 2 of it (see openssi_build.bench.cluster_speed): ``cvip_pools TIMES ROOT``, where ROOT has the director's
-files. It prints the milliseconds that 99 of 100 changes need at most to reach the pools, as JSON.
+pools TIMES  on node 2: print the milliseconds that 99 of 100 changes need at most to reach the table of the director's kernel, as JSON
+move         on the client: print the milliseconds from the address on the card of node 2 until new connections are answered
 """
 
 from __future__ import annotations
@@ -13,35 +13,30 @@ import statistics
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from openssi.core import run
+from openssi.cluster import configuration
+from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
-from openssi.cvip import cvip_state
+from openssi.cvip import port_weights, virtual_server
 
-# The shell of the namespaces: node 3 serves port 80 all the time, and the network can be reached from node 2.
-SCRIPT = """
-set -e
-mount -t tmpfs tmpfs /run
-. "$script"
-ip netns attach network $$
-printf '[[ports]]\\nfirst = 80\\nlast = 81\\n' >$nodes/shared/cluster/etc/cvip.toml
-for number in 1 2 3; do serve $number; done
-on 3 "$python" -c 'import signal, socket; server = socket.create_server(("", 80)); signal.pause()' &
-exec ip netns exec node2 "$python" -m openssi_build.bench.cvip_pools "$times" "$nodes/1"
-"""
-_STEADY, _CHANGED = Port("tcp", 80), Port("tcp", 81)
+_CVIP = "10.0.0.100"
+_STEADY, _CHANGED = Port("tcp", 81), Port("tcp", 82)
+_SHARED = Path("/nodes/shared")
 _PATIENCE_S = 60.0
 
 
-def wait_for_pool(root: Path, port: Port, nodes: dict[int, int]) -> None:
-    """Return once the director's pool of ``port`` has the weights ``nodes``; raises Error after a minute."""
+def wait_for_pool(port: Port, nodes: set[int]) -> None:
+    """Return once the director gives new connections to ``port`` to ``nodes``; raises Error after a minute."""
+    table = Path("/proc", Path("/nodes/1.pid").read_text().strip(), "net/ip_vs")
     end = time.monotonic() + _PATIENCE_S
     while time.monotonic() < end:
-        if (state := cvip_state.read_cvip_state(root)) and state.pools.get(port, {}) == nodes:
+        servers = virtual_server.parse_table(table.read_text(), _CVIP).get(port, {})
+        if {address for address, server in servers.items() if server.weight} == {f"10.0.0.{node}" for node in nodes}:
             return
-        time.sleep(0.001)
+        time.sleep(0.005)
     raise Error(f"{port}: the pool was not {nodes} within {_PATIENCE_S:.0f} s")
 
 
@@ -49,37 +44,51 @@ def _set_link(state: str) -> None:
     run.run(["ip", "-n", "network", "link", "set", "port3", state], timeout=_PATIENCE_S)
 
 
-def measure_pools(times: int, root: Path) -> dict[str, float]:
-    """Return the slowest of 99 in 100 changes in milliseconds: a port that is opened, one that is closed, a node that dies."""
+def measure_pools(times: int) -> dict[str, float]:
+    """Return the slowest of 99 in 100 changes in milliseconds, by their kind. The caller is on node 2."""
     waits: dict[str, list[float]] = {}
 
-    def measure(name: str, change: Callable[[], object], port: Port, nodes: dict[int, int]) -> None:
-        time.sleep(random.uniform(0, 0.1))  # noqa: S311  # at any moment between two looks of the daemons
+    def measure(name: str, change: Callable[[], object], port: Port, nodes: set[int]) -> None:
+        time.sleep(random.uniform(0, 0.2))  # noqa: S311  # at any moment between two looks of the daemons
         start_time = time.monotonic()
         change()
-        wait_for_pool(root, port, nodes)
+        wait_for_pool(port, nodes)
         waits.setdefault(name, []).append((time.monotonic() - start_time) * 1000)
 
-    servers = [socket.create_server(("", _STEADY.number))]
-    wait_for_pool(root, _STEADY, {2: 1, 3: 1})
+    settings = port_weights.read_cvip_settings(_SHARED)
+    write = partial(port_weights.write_cvip_settings, _SHARED)
     for _ in range(times):
-        measure(
-            "listen() to in the pool",
-            lambda: servers.append(socket.create_server(("", _CHANGED.number))),
-            _CHANGED,
-            {2: 1},
-        )
-        measure("close() to out of the pool", lambda: servers.pop().close(), _CHANGED, {})
-        measure("death to no new connections", lambda: _set_link("down"), _STEADY, {2: 1, 3: 0})
+        with socket.socket() as server:
+            server.bind(("", _CHANGED.number))
+            measure("listen() to in the pool", server.listen, _CHANGED, {2})
+            measure("close() to out of the pool", server.close, _CHANGED, set())
+        measure("death to no new connections", partial(_set_link, "down"), _STEADY, {1, 2})
         _set_link("up")
-        wait_for_pool(root, _STEADY, {2: 1, 3: 1})
-        time.sleep(0.2)  # until it has answered a ping
+        wait_for_pool(_STEADY, {1, 2, 3})
+        measure(
+            "drain to no new connections", partial(write, settings.with_drained([2], drained=True)), _STEADY, {1, 3}
+        )
+        write(settings)
+        wait_for_pool(_STEADY, {1, 2, 3})
     return {name: statistics.quantiles(values, n=100)[-1] for name, values in waits.items()}
 
 
+def measure_move() -> float:
+    """Give node 2 the root; return the milliseconds from the last moment at which it lacked the CVIP until 20 new connections were answered."""
+    files.write_file(_SHARED / configuration.INITNODE, "2\n")
+    start_time = time.monotonic()
+    while _CVIP not in run.output(["ip", "-n", "node2", "address", "show", "eth0"], timeout=_PATIENCE_S).decode():
+        start_time = time.monotonic()
+    for _ in range(20):
+        with socket.create_connection((_CVIP, _STEADY.number), _PATIENCE_S) as connection:
+            connection.send(b"?")
+            connection.recv(1)
+    return (time.monotonic() - start_time) * 1000
+
+
 def main(words: list[str]) -> None:
-    """Print the result of measure_pools() as JSON; ``words`` are its arguments."""
-    sys.stdout.write(json.dumps(measure_pools(int(words[0]), Path(words[1]))))
+    """Print the figures; ``words`` are the arguments."""
+    sys.stdout.write(json.dumps(measure_move() if words == ["move"] else measure_pools(int(words[1]))))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,88 @@
+"""The CVIP with Debian's kernel, in the cluster of tests/support/programs/cvip_nodes.sh: its pools, its cost, a lost director."""
+
+from __future__ import annotations
+
+import json
+import re
+import statistics
+import tempfile
+from pathlib import Path
+
+from openssi.core.qemu import Machine, find_accelerator
+from openssi_build.bench.measure import BenchRow
+from openssi_build.boot import qualified_kernels
+from openssi_build.lab import debian_machine, disk_image
+from openssi_build.project import Project
+from openssi_build.upstream.chroot import Chroot
+
+_PACKAGES = ("apache2-utils", "busybox-static", "kmod")
+_MODULES = ("bridge", "ip_vs", "ip_vs_mh", "tcp_diag", "udp_diag", "veth")
+_REQUESTS = 3000
+_CONNECTIONS = 100
+_POOL_MS = 300.0
+_MOVE_MS = 1500.0
+_PATIENCE_S = 3600
+_PROGRAM = "python3 -m openssi_build.bench.cvip_pools"
+_SERVE = "for number in 1 2 3; do serve $number; done; until_pool '80:1=1 80:2=1 80:3=1 81:1=1 81:2=1 81:3=1'"
+_SETUP = (
+    "own_kernel=yes; . /cvip_nodes.sh; take_over 1 1 2 3",
+    r"printf '[[ports]]\nfirst = 80\nlast = 82\n' >/nodes/shared/cluster/etc/cvip.toml",
+    "for number in 1 2 3; do on $number busybox httpd -p 80 -h /nodes/$number/www; done",
+    "for number in 1 2 3; do on $number python3 /cvip_peer.py serve '' 81 $number & done",
+    f"{_SERVE}; on 1 ipvsadm -Sn >/table",
+)
+_WAYS = {
+    "by hand": "for number in 1 2 3; do leave $number; done; while pgrep -f serve-cvip; do sleep 1; done; "
+    "on 1 ipvsadm --restore </table; on 1 ip address add 10.0.0.100/32 dev eth0; "
+    "for number in 2 3; do on $number ip address add 10.0.0.100/32 dev lo; done",
+    "ours": f"on 1 ipvsadm --clear; {_SERVE}",
+}
+
+
+def measure_cvip(project: Project) -> list[BenchRow]:
+    """Return the figures of three nodes and a client, which share one processor, against their bars.
+
+    An emulated machine counts 1 ns for each instruction, so that a busy host is not measured.
+    """
+    clock = ["-icount", "shift=0"] if find_accelerator() == "tcg" else []
+    kernel = qualified_kernels.fetch_kernel(project)
+    packages = disk_image.debian_dependencies(project.root / "debian/control", ["openssi-cvip"])
+    with (
+        Chroot(project.chroot_base(sorted({*packages, *_PACKAGES}))) as session,
+        tempfile.TemporaryDirectory(prefix="openssi-bench-") as name,
+    ):
+        for path in ("cvip", "src", "tests/support/programs/cvip_nodes.sh", "tests/support/programs/cvip_peer.py"):
+            session.copy_in(project.root / path, f"/{Path(path).name}")
+        session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
+        with debian_machine.run_debian_machine(kernel, session, Path(name), _MODULES, extra=clock) as machine:
+            for line in _SETUP:
+                machine.output(line, _PATIENCE_S)
+            return [_measure_requests(machine), *_measure_pools(machine), *_measure_takeover(machine)]
+
+
+def _measure_requests(machine: Machine, *, times: int = 5) -> BenchRow:
+    """Return the milliseconds of an http request, against the same table made by ipvsadm(8), without any daemon."""
+    spent: dict[str, list[float]] = {way: [] for way in _WAYS}
+    for way in [*_WAYS] * times:
+        report = machine.output(f"{_WAYS[way]}; on 9 ab -q -n {_REQUESTS} http://10.0.0.100/number", _PATIENCE_S)
+        spent[way].append(1000 / float(re.findall(r"Requests per second: +([\d.]+)", report)[0]))
+    theirs, ours = map(statistics.median, spent.values())
+    return BenchRow("an http request", ours, "the same table by hand", theirs, "ms", 1 / 0.98)
+
+
+def _measure_pools(machine: Machine, *, times: int = 200) -> list[BenchRow]:
+    """Return how long the director's kernel takes to follow a server that comes, goes, is drained or dies."""
+    figures = json.loads(machine.output(f"ip netns attach network $$; on 2 {_PROGRAM} pools {times}", _PATIENCE_S))
+    return [BenchRow(f"{name}, 99 of 100", value, "at most", _POOL_MS, "ms", 1.0) for name, value in figures.items()]
+
+
+def _measure_takeover(machine: Machine) -> list[BenchRow]:
+    """Switch the director off; return how many open connections to other nodes end, and how long new ones wait for the next one."""
+    before = machine.output(f"open_connections {2 * _CONNECTIONS}; cat /held", _PATIENCE_S).strip()
+    wait_ms = float(machine.output(f"switch_off 1; take_over 1 2 3; on 9 {_PROGRAM} move", _PATIENCE_S))
+    after = machine.output("use_connections; cat /held", _PATIENCE_S).strip()
+    ended = sum([old != new for old, new in zip(before, after, strict=True) if old != "1"][:_CONNECTIONS])
+    return [
+        BenchRow(f"director killed: of {_CONNECTIONS} open connections end", ended, "at most", 1, "", 1.0),
+        BenchRow("new connections after the address has moved", wait_ms, "at most", _MOVE_MS, "ms", 1.0),
+    ]
