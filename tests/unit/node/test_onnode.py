@@ -119,10 +119,10 @@ def test_umask_limits_and_nice_value_are_the_caller_s(onnode: Run) -> None:
     def inherit() -> None:
         os.umask(0o027)
         os.nice(3)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (200, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (200, 300))
 
-    result = onnode("2", "sh", "-c", "umask; ulimit -S -n; nice", preexec_fn=inherit)
-    assert result.stdout.decode().split() == ["0027", "200", str(min(os.nice(0) + 3, 19))]  # the highest
+    result = onnode("2", "sh", "-c", "umask; ulimit -S -n; ulimit -H -n; nice", preexec_fn=inherit)
+    assert result.stdout.decode().split() == ["0027", "200", "300", str(min(os.nice(0) + 3, 19))]  # the highest
 
 
 def test_a_placed_program_runs_here_when_the_node_can_t_be_reached(onnode: Run) -> None:
@@ -164,12 +164,12 @@ def test_a_placed_program_runs_here_when_it_was_spawned_with_further_files(
 ) -> None:
     command = f"{ONNODE} --or-here 2 sh -c 'echo $OPENSSI_LOADLEVEL' </dev/null"
     result = subprocess.run(
-        ["sh", "-c", f"{command}; {command} 5</dev/null"],
+        ["bash", "-c", f"{command}; {command} 5</dev/null; {command} 200</dev/null"],
         env=environment | {"OPENSSI_LOADLEVEL": "1"},
         cwd=tmp_path,
         capture_output=True,
     )
-    assert result.stdout == b"guest\nhere\n"
+    assert result.stdout == b"guest\nhere\nhere\n"
 
 
 def test_a_placed_program_leaves_the_list_of_a_loop_alone(environment: dict[str, str], tmp_path: Path) -> None:
@@ -290,17 +290,38 @@ def test_a_terminal_is_asked_for_when_both_ends_are_one(environment: dict[str, s
     assert (tmp_path / "calls").read_text().startswith("-tt ")
 
 
-def test_in_the_background_of_a_terminal_there_is_no_input(environment: dict[str, str], tmp_path: Path) -> None:
+def _type_at_terminal(line: str, environment: dict[str, str], directory: Path) -> None:
     ours, theirs = pty.openpty()
-    call = f"{ONNODE} 2 sh -c 'cat; echo ran >there' & wait $!"
-    argv = ["setsid", "--ctty", "--wait", "sh", "-mc", call]
+    argv = ["setsid", "--ctty", "--wait", "sh", "-mc", line]
     subprocess.run(
-        argv, env=environment, stdin=theirs, stdout=theirs, stderr=theirs, cwd=tmp_path, check=True, timeout=PATIENCE_S
+        argv, env=environment, stdin=theirs, stdout=theirs, stderr=theirs, cwd=directory, check=True, timeout=PATIENCE_S
     )
     os.close(theirs)
     os.close(ours)
+
+
+@pytest.mark.parametrize("output", ["", ">output"])
+def test_in_the_background_of_a_terminal_there_is_no_input(
+    environment: dict[str, str], tmp_path: Path, output: str
+) -> None:
+    _type_at_terminal(f"{ONNODE} 2 sh -c 'cat; echo ran >there' {output} & wait $!", environment, tmp_path)
     assert (tmp_path / "there").read_text() == "ran\n"
     assert (tmp_path / "calls").read_text().startswith("-T ")
+
+
+def test_errors_that_go_to_a_file_pass_no_terminal(environment: dict[str, str], tmp_path: Path) -> None:
+    _type_at_terminal(f"{ONNODE} 2 true 2>errors", environment, tmp_path)
+    assert (tmp_path / "calls").read_text().startswith("-T ")
+
+
+@pytest.mark.parametrize("rest", ["2>errors", "| cat"])
+def test_a_placed_program_that_would_lose_its_terminal_runs_here(
+    environment: dict[str, str], tree: Path, tmp_path: Path, rest: str
+) -> None:
+    _own_directory(tree).mkdir(parents=True, exist_ok=True)
+    _type_at_terminal(f"{ONNODE} --or-here 2 touch ran {rest}; true", environment, tmp_path)
+    assert (tmp_path / "ran").exists()
+    assert not (tmp_path / "calls").exists()
 
 
 def test_a_whole_argument_of_words_and_one_of_environment_arrive(onnode: Run) -> None:
