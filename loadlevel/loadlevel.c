@@ -8,6 +8,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <link.h>
 #include <spawn.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -95,13 +96,34 @@ static int can_move(const char *path, list argv, const char *programs) {
         if (names_own_file(argv[i], programs)) return 0;
     if (!getcwd(directory, sizeof directory) || names_own_file(directory, programs)) return 0;
     if (stat(path, &file) || !S_ISREG(file.st_mode) || file.st_mode & (S_ISUID | S_ISGID) || access(path, X_OK)) return 0;
-    for (int fd = 3; fd < 32; fd++) { /* onnode passes on the first three */
+    for (int fd = 3; fd < 10; fd++) { /* onnode passes on the first three, and finds the rare higher ones itself */
         int flags = fcntl(fd, F_GETFD);
         if (flags >= 0 && !(flags & FD_CLOEXEC)) return 0;
     }
     for (size_t i = 1; i < number; i++) /* both ends of a pipe, or of a socket, must be on one node */
         if (*argv[i] != '-' && !stat(argv[i], &file) && (S_ISFIFO(file.st_mode) || S_ISSOCK(file.st_mode))) return 0;
     return 1;
+}
+
+/* True if ``path`` is a static program: one that names no dynamic linker among its first headers. */
+static int is_static(const char *path) {
+    struct {
+        ElfW(Ehdr) file;
+        ElfW(Phdr) parts[8];
+    } head = {0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return 0;
+    int found = read(fd, &head, sizeof head) > 0 && !memcmp(head.file.e_ident, ELFMAG, SELFMAG);
+    close(fd);
+    for (size_t i = 0; i < sizeof head.parts / sizeof *head.parts; i++) found &= head.parts[i].p_type != PT_INTERP;
+    return found;
+}
+
+/* True if a shell, as onnode is one, would drop ``variable``: the exported functions of bash have such names. */
+static int has_odd_name(const char *variable) {
+    const char *at = variable;
+    while (*at == '_' || ((*at | 32) >= 'a' && (*at | 32) <= 'z') || (at != variable && *at >= '0' && *at <= '9')) at++;
+    return *at != '=' || at == variable;
 }
 
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
@@ -133,13 +155,20 @@ static int send_message(struct message *message) {
 enum { UNLEVELLED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
-static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, const char *programs, struct message *message) {
+static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, const char *programs,
+                                               struct message *message) {
     char path[1024], network[64] = "";
     if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
     /* from another network namespace the daemon's answer would not come back */
     ssize_t length = readlink("/proc/self/ns/net", network, sizeof network - 1);
     if (length <= 0 || !listed(programs, '=', network)) return HERE;
-    return strchr(file, '/') && can_move(file, argv, programs) && send_message(message) ? THERE : HERE;
+    while (env && *env)
+        if (has_odd_name(*env++)) return HERE;
+    if (!strchr(file, '/') || !can_move(file, argv, programs) || !send_message(message)) return HERE;
+    if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
+    strcpy(message->node, "0");
+    if (message->pid == ASK_EXEC) send_message(&(struct message){getpid(), "0"});
+    return HERE;
 }
 
 /* Decide where ``file`` runs, which is searched in PATH with ``search``. For THERE ``message`` has the node. */
@@ -170,7 +199,7 @@ static int choose_place(const char *file, int search, list argv, list env, struc
         if (*mark == 'g') strcpy(arrival.node, mark);
         if (message->pid == ASK_EXEC) send_message(&arrival);
     } else if (!stays && !listed(programs, '-', last_part(file))) {
-        place = ask_place(file, search, argv, programs, message);
+        place = ask_place(file, search, argv, env, programs, message);
     }
     if (programs != MAP_FAILED) munmap((void *)programs, TABLE);
     errno = saved;

@@ -241,6 +241,8 @@ def test_48_jobs_spread_evenly(members: Members) -> None:
     members.ok("chmod +x job && bash-ll -c 'for job in {1..48}; do ./job & done' >>/run/jobs")
     members.until("wc -l </run/jobs", r"^48$", BOOT_S)
     jobs = Counter(re.findall(r"ON=(\d)", members.ok("cat /run/jobs")))
+    groups = "cat /sys/fs/cgroup/openssi-guests.service/user-0/job-*/cgroup.procs"
+    members.until(f"onnode 2 sh -c '{groups}' | wc -l", rf"^{jobs['2']}$", BOOT_S)
     members.ok("cd && onall pkill --full --exact 'sleep 9999'")
     assert all(14 <= jobs[str(number)] <= 18 for number in NUMBERS), jobs
 
@@ -299,15 +301,14 @@ def test_another_node_takes_over_with_all_services_and_the_old_one_comes_back(
     members.needs("on")
     members.needs("cvip")
     members.start_peers()
-    nodes = client.open_connections(900)
+    nodes = client.open_connections(300)
     lost = members.lose_server()
     client.wait_for_http(f"{3 - lost} 3")
     answers = client.use_connections()
     members.come_back_as_a_node(lost)
     client.wait_for_http("1 2 3")
-    # With one server less, the scheduler mh gives a few of the others' places in its table away, too.
-    kept = [before == after for before, after in zip(nodes, answers, strict=True) if before != str(lost)]
-    assert sum(kept) >= 0.99 * len(kept) >= 99, (nodes, answers)
+    assert set(nodes) == set("123")
+    assert answers == nodes.replace(str(lost), "-")
 
 
 def test_the_whole_cluster_is_switched_off_and_on(members: Members) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pwd
-import re
 import select
 import socket
 import struct
@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from openssi.cluster import load_figures, placement
+from openssi.cluster import guest_groups, load_figures, membership, placement
 from openssi.core import files
 from openssi.core.errors import Error
 
@@ -24,7 +24,6 @@ _CREDENTIALS = struct.Struct("3i")
 _PERIOD_S = 2.0
 _MOST_JOBS = 900  # each keeps a file open
 _GUEST = b"guest"  # in the place of the node: a program that another node has placed here
-GUESTS = "sys/fs/cgroup/openssi-guests.service/cgroup.procs"
 
 
 def write_default_list(root: Path) -> None:
@@ -48,6 +47,7 @@ class Placer:
         self.poll = select.poll()
         self.settings = placement.LoadlevelSettings()
         self.loads: dict[int, load_figures.Load] = {}
+        self.absent: tuple[int, ...] = ()  # nodes that come up or go down: their sshd may refuse
         self.written = -1  # when the loads were, in nanoseconds
         self.due = 0.0
         self.complaint = ""
@@ -63,6 +63,10 @@ class Placer:
         """Read loads and settings again, and write the table of programs; without a table every program runs where it is started."""
         self.due = time.monotonic() + _PERIOD_S
         table = self.root / DIRECTORY / "programs"
+        guest_groups.remove_empty_groups(self.root)
+        with contextlib.suppress(Error):  # without the membership the loads alone count
+            members = membership.read_members(self.root)
+            self.absent = tuple(number for number, member in members.items() if member.state != membership.UP)
         try:
             self.written = -1  # they grow old
             self.read_new_loads()
@@ -104,14 +108,14 @@ class Placer:
             if (node == _GUEST or node.isdigit()) and _owner(process) == uid:
                 self.watch(process, self.number if node == _GUEST else int(node) or self.number)
                 if node == _GUEST:
-                    self.lower_guest(process)
+                    guest_groups.lower_guest(self.root, process, uid)
             return
         if not address:
             return  # nobody to answer
         number = self.number
         if len(self.jobs) < _MOST_JOBS and _logs_in_with(uid, group):
             running = Counter(node for node, _ in self.jobs.values())
-            number = placement.choose_node(self.number, self.loads, running, self.settings.refuse)
+            number = placement.choose_node(self.number, self.loads, running, self.settings.refuse + self.absent)
         if process == _ASK_EXEC:
             self.watch(sender, number)
         try:
@@ -131,20 +135,6 @@ class Placer:
                 return  # it has ended
             self.poll.register(descriptor, select.POLLIN)
         self.jobs[descriptor] = (node, process)
-
-    def lower_guest(self, process: int) -> None:
-        """Move ``process``, and what it will start, to the control group in which programs yield to those of this node.
-
-        Any user can ask for it: only what belongs to a login moves, and no service leaves its limits.
-        """
-        try:
-            # of the hierarchy 0, cgroups(7); without systemd all are in "/"
-            groups = (self.root / f"proc/{process}/cgroup").read_text().splitlines()
-            if not any(re.match(r"0::/(user\.slice/|$)", line) for line in groups):
-                return
-            (self.root / GUESTS).write_text(f"{process}\n")
-        except OSError:
-            pass  # it has ended, or openssi-guests.service does not run
 
     def forget(self, fd: int) -> None:
         """The process of ``fd`` has ended."""

@@ -44,6 +44,7 @@ CASES = {
     "pipe": ("/", [], "/run/pipe", ""),
     "fakeroot": ("/", [], "x", "FAKEROOTKEY"),
     "package_script": ("/", [], "x", "DPKG_MAINTSCRIPT_NAME"),
+    "function_of_bash": ("/", [], "x", "BASH_FUNC_f%%"),
     "under_apt": ("/", [], "x", "DPKG_FRONTEND_LOCKED"),
     "apt_method": ("/", ["env", f"PATH={HELPERS}:{os.environ['PATH']}"], "x", ""),
     "no_new_privileges": ("/", ["setpriv", "--no-new-privs"], "x", ""),
@@ -55,9 +56,9 @@ CASES = {
 for name, (directory, before, word, variable) in CASES.items():
     environment = {"PATH": os.environ["PATH"], "LD_PRELOAD": LIBRARY, "OPENSSI_LOADLEVEL": "1"}
     if variable:
-        environment[variable] = "1"
+        environment[variable] = "() { :; }"
     # "perl" is none of the programs that stay
-    argv = [*before, "sh", "-c", 'perl -e 1 "$0"; true', word]
+    argv = [*before, "bash" if "%" in variable else "sh", "-c", 'perl -e 1 "$0"; true', word]
     process = subprocess.Popen(argv, cwd=directory, env=environment, stdin=subprocess.DEVNULL)
     asked = False
     while process.poll() is None or select.select([daemon], [], [], 0)[0]:

@@ -1,10 +1,11 @@
-"""Run as root on node 3, with OPENSSI_LOADLEVEL=1: each function that executes a file brings the program to node 2.
+"""Run as root on node 3, with OPENSSI_LOADLEVEL=1: each function that executes a file brings the program to node 2, unless it is static.
 
 In place of the daemon this process names node 2 for every program. The program prints its node and its words.
 """
 
 import ctypes
 import os
+import shutil
 import signal
 import socket
 import sys
@@ -12,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 WORDS = ["where", "a b", "it's"]
+NODE = ["busybox", "cat", "/run/ssi/nodenum"]
 WHERE = "/srv/work/where"
 library = ctypes.CDLL(None, use_errno=True)
 encoded = [word.encode() for word in WORDS]
@@ -46,6 +48,7 @@ CALLS: dict[str, Callable[[], object]] = {
     "execveat": lambda: library.execveat(directory, b"where", argv, environment, 0),
     "posix_spawn": lambda: os.waitpid(os.posix_spawn(WHERE, WORDS, os.environ), 0),
     "posix_spawnp": lambda: os.waitpid(os.posix_spawnp("where", WORDS, os.environ), 0),
+    "static": lambda: os.execv(shutil.copy("/usr/bin/busybox", "/srv/work/busybox"), NODE),
 }
 for name, call in CALLS.items():
     print(name, end=" ", flush=True)

@@ -181,8 +181,8 @@ for shell in bash bash-ll; do
     tell "nodes_$shell" sh -c 'cut -d " " -f 2 /srv/work/began | sort | uniq -c | tr -s " "'
     tell "kept_$shell" sh -c 'cut -d " " -f 3- /srv/work/began | sort -u'
 done
-# a plain file here, of which each number replaces the last one
-tell guest grep -cx '[1-9][0-9]*' /run/two-guests/cgroup.procs
+# plain files here
+tell guest sh -c "cat /run/two-guests/user-$(id -u alice)/job-*/cgroup.procs | grep -cx '[1-9][0-9]*'"
 # shellcheck disable=SC2086 # numbers
 kill $daemons
 cat >/srv/work/where <<'EOT'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pwd
 import resource
@@ -13,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import load_figures, placement, program_placer
+from openssi.cluster import guest_groups, load_figures, membership, placement, program_placer
 from openssi.cluster.load_figures import Load
 from openssi.cluster.placement import LoadlevelSettings
 from openssi.commands import loadlevel, where_pid
@@ -115,19 +116,32 @@ def test_the_one_who_asks_before_exec_is_the_job(ask: Ask) -> None:
 
 def test_a_program_from_another_node_is_a_job_of_this_one_and_yields_to_the_others(ask: Ask, tree: Path) -> None:
     ask(os.getpid(), b"guest")  # no openssi-guests.service runs
-    group = tree / program_placer.GUESTS
-    group.parent.mkdir(parents=True)
+    (tree / guest_groups.GUESTS).mkdir(parents=True)
+    user = tree / guest_groups.GUESTS / f"user-{os.getuid()}"
+    logins = f"user.slice/user-{os.getuid()}.slice"
+    (tree / "sys/fs/cgroup" / logins).mkdir(parents=True)
+    (tree / "sys/fs/cgroup" / logins / "memory.max").write_text("1000000\n")
     own = tree / f"proc/{os.getpid()}/cgroup"
     own.parent.mkdir(parents=True)
     own.write_text("0::/system.slice/limited.service\n")
     ask(os.getpid(), b"guest")
-    assert not group.exists()
-    own.write_text("1:cpu:/\n0::/user.slice/user-1000.slice/session-3.scope\n")
+    assert not user.exists()
+    own.write_text(f"1:cpu:/\n0::/{logins}/session-3.scope\n")
     ask(os.getpid(), b"2")
-    assert not group.exists()
+    assert not user.exists()
     ask(os.getpid(), b"guest")
-    assert group.read_text() == f"{os.getpid()}\n"
+    assert (user / f"job-{os.getpid()}/cgroup.procs").read_text() == f"{os.getpid()}\n"
+    assert (user / "memory.max").read_text() == "1000000\n"
     assert list(ask.placer.jobs.values()) == [(1, os.getpid())]  # type: ignore[attr-defined]
+
+
+def test_a_node_that_goes_down_gets_no_programs(ask: Ask, tree: Path) -> None:
+    ask(os.getppid(), b"0")
+    assert ask(-1, b"") == b"2"
+    member = {"status": "alive", "tags": {"node": "2", "state": membership.SHUTDOWN}}
+    (tree / membership.MEMBERS).write_text(json.dumps({"members": [member]}))
+    ask.placer.refresh()  # type: ignore[attr-defined]
+    assert ask(-1, b"") == b"0"
 
 
 def test_a_process_of_another_user_is_no_job(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
