@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
-from openssi.cluster import load_figures, membership
+from openssi.cluster import failover_settings, load_figures, membership
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.load_figures import Load
 from openssi.cluster.membership import DOWN, LIVING, Member, Transition
@@ -66,21 +66,35 @@ def _list_files(root: Path) -> Iterator[os.DirEntry[str]]:
 
 
 def release_unused_files(cluster: Cluster) -> None:
-    """Remove the replaced files that no node can have in use any more, by what the init node knows of the others."""
+    """Remove the replaced files that no node can have in use any more, by what the init node knows of them.
+
+    With root failover the init node is one of them: it mounts the root by NFS, too.
+    """
     root = cluster.root
-    others = [node.number for node in cluster.nodes if node != cluster.init_node]
+    is_client = failover_settings.is_member(root)
+    clients = [node.number for node in cluster.nodes if is_client or node != cluster.init_node]
     history = membership.latest_transitions(membership.read_history(root))
     try:
         members = membership.read_members(root)
     except Error:
         return  # it is unknown which nodes are up
-    release_files(root, oldest_boot(others, members, history, load_figures.read_loads(root), time.time()))
+    oldest = oldest_boot(clients, members, history, load_figures.read_loads(root), time.time())
+    release_files(root, oldest, _list_renamed(root) if is_client else ())
 
 
-def release_files(root: Path, oldest_boot: float) -> None:
+def _list_renamed(root: Path) -> set[str]:
+    """Return the inodes of the replaced files that may have a name .nfs…: an NFS client renames a file that it has in use.
+
+    Those that are listed already are among them: in a sandbox, the maps of other processes cannot be read.
+    """
+    mappings = (mapping for process in (root / "proc").glob("[0-9]*") for mapping in _read_mappings(process))
+    return _read_replaced(root) | {inode for inode, path in mappings if "/.nfs" in path}
+
+
+def release_files(root: Path, oldest_boot: float, renamed: Collection[str] = ()) -> None:
     """Remove the replaced files that no node can have in use: none that is up booted before ``oldest_boot``.
 
-    The others are listed for count_processes().
+    The others are listed for count_processes(), and so are the inodes ``renamed``, which still have another name.
     """
     replaced = []
     try:
@@ -92,10 +106,10 @@ def release_files(root: Path, oldest_boot: float) -> None:
             status = entry.stat(follow_symlinks=False)
         except FileNotFoundError:
             continue  # dpkg's hook and the record of transitions may both remove files
-        if status.st_nlink > 1:
+        if status.st_nlink > 1 and entry.name not in renamed:
             continue  # still in its place
         # The last change of an inode is the loss of its other name.
-        if status.st_ctime < oldest_boot:
+        if status.st_nlink == 1 and status.st_ctime < oldest_boot:
             Path(entry.path).unlink(missing_ok=True)
         else:
             replaced.append(entry.name)
@@ -129,11 +143,9 @@ def _seconds(when: str) -> float:
 
 def count_processes(root: Path) -> int:
     """Return the number of processes of this node that have mapped a replaced file."""
-    try:
-        replaced = set((root / REPLACED).read_text().split())
-    except FileNotFoundError:
-        return 0
-    return sum(_maps_any(directory, replaced) for directory in (root / "proc").glob("[0-9]*")) if replaced else 0
+    replaced = _read_replaced(root)
+    processes = (root / "proc").glob("[0-9]*") if replaced else ()
+    return sum(any(inode in replaced for inode, _ in _read_mappings(process)) for process in processes)
 
 
 def record_processes(root: Path) -> None:
@@ -141,11 +153,18 @@ def record_processes(root: Path) -> None:
     files.write_if_changed(root / load_figures.OUTDATED, f"{count_processes(root)}\n")
 
 
-def _maps_any(process: Path, inodes: set[str]) -> bool:
-    """Return True if ``process`` has mapped one of ``inodes`` (proc(5): address, permissions, offset, device, inode, path)."""
+def _read_replaced(root: Path) -> set[str]:
+    try:
+        return set((root / REPLACED).read_text().split())
+    except FileNotFoundError:
+        return set()
+
+
+def _read_mappings(process: Path) -> Iterator[tuple[str, str]]:
+    """Yield inode and path of each file that ``process`` has mapped (proc(5): address, permissions, offset, device, inode, path)."""
     try:
         with (process / "maps").open(errors="replace") as lines:
             mappings = (line.split(None, 5) for line in lines)
-            return any(len(words) > 5 and words[4] in inodes and words[5].startswith(_MAPPED) for words in mappings)
+            yield from ((words[4], words[5]) for words in mappings if len(words) > 5 and words[5].startswith(_MAPPED))
     except OSError:
-        return False  # it has ended
+        return  # it has ended

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from openssi.cluster import (
     configuration,
+    failover_settings,
     health,
     kernel_choice,
     localboot,
@@ -156,16 +157,24 @@ def _node_lines(root: Path, view: ClusterView) -> list[str]:
             )
         elif load is not None and load.free_mib < load.memory_mib * _LOW_MEMORY:
             problems.append(f"node {number} has {load.free_mib} MiB of memory left")
-    return [*problems, *_other_kernels(root, view), *_outdated_nodes(view)]
+    return [*problems, *_other_kernels(root, view), *_outdated_nodes(root, view)]
+
+
+def _runs_from_disk(root: Path, view: ClusterView, number: int) -> bool:
+    """Return True if node ``number`` has booted from the root's disk: the init node, unless the HA layer serves the root."""
+    if view.roles.get(number) != "init" or failover_settings.is_member(root):
+        return False
+    # A node that is no member knows it by the settings alone.
+    return is_init_node(root) or not (root / failover_settings.SETTINGS).exists()
 
 
 def _other_kernels(root: Path, view: ClusterView) -> list[str]:
-    """Return a line for the nodes that run each kernel that is not chosen for them; the init node boots from its own disk."""
+    """Return a line for the nodes that run each kernel that is not chosen for them; the root's disk starts Debian's choice."""
     settings = kernel_choice.read_kernel_settings(root)
     others: dict[tuple[str, str, str], list[int]] = {}
     for node in view.cluster.nodes:
         load, chosen_version = view.loads.get(node.number), settings.of(node.number).version
-        if load and chosen_version not in ("", load.kernel) and view.roles.get(node.number) != "init":
+        if load and chosen_version not in ("", load.kernel) and not _runs_from_disk(root, view, node.number):
             # Its boot device would start the old kernel again.
             first = "ssi-ksync, then " if localboot.read_outdated_kernel(view.cluster, node) else ""
             others.setdefault((load.kernel, chosen_version, first), []).append(node.number)
@@ -176,12 +185,12 @@ def _other_kernels(root: Path, view: ClusterView) -> list[str]:
     ]
 
 
-def _outdated_nodes(view: ClusterView) -> list[str]:
+def _outdated_nodes(root: Path, view: ClusterView) -> list[str]:
     """Return a line for the nodes with processes that have mapped files which an upgrade has replaced.
 
-    On the init node these are on its own disk: the kernel keeps them.
+    A node that runs from the root's disk is left out: its kernel keeps them.
     """
-    numbers = [n for n, load in sorted(view.loads.items()) if load.outdated and view.roles.get(n) != "init"]
+    numbers = [n for n, load in sorted(view.loads.items()) if load.outdated and not _runs_from_disk(root, view, n)]
     if not numbers:
         return []
     return [

@@ -11,7 +11,7 @@ from support import machine_tree
 from support.clusters import create_cluster
 from support.commands import invoke
 
-from openssi.cluster import kept_files, membership
+from openssi.cluster import configuration, kept_files, load_figures, membership
 from openssi.cluster.load_figures import Load
 from openssi.cluster.membership import DOWN, UP, Member, Transition
 from openssi.commands import keep_files
@@ -113,3 +113,41 @@ def test_the_last_node_that_is_left_keeps_nothing_for_others(tmp_path: Path, mon
     monkeypatch.setattr("time.time", lambda: later)
     assert invoke(monkeypatch, keep_files, "after") == 0
     assert not replaced.exists()
+
+
+@pytest.mark.parametrize("failover", [False, True])
+def test_with_root_failover_files_are_kept_for_the_init_node_too(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, failover: bool
+) -> None:
+    cluster = configuration.load_cluster(create_cluster(machine_tree.bootable(machine_tree.make(tree))))
+    (tree / "run/ssi").mkdir(parents=True, exist_ok=True)
+    if failover:
+        (tree / "run/ssi/failover").touch()
+    kept_files.keep_files(tree)
+    kept = tree / kept_files.KEPT / str(replace(tree / LIBRARY))
+    later = kept.stat().st_ctime + 600
+    monkeypatch.setattr("time.time", lambda: later)
+    monkeypatch.setattr(membership, "read_members", lambda _: {1: up(1)})
+    monkeypatch.setattr(load_figures, "read_loads", lambda _: {1: load(1, 7200)})
+    kept_files.release_unused_files(cluster)
+    assert kept.exists() is failover
+
+
+def test_a_file_that_the_nfs_client_has_renamed_counts_as_replaced(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = configuration.load_cluster(create_cluster(machine_tree.bootable(machine_tree.make(tree))))
+    (tree / "run/ssi").mkdir(parents=True, exist_ok=True)
+    (tree / "run/ssi/failover").touch()
+    monkeypatch.setattr(membership, "read_members", lambda _: {})
+    kept_files.keep_files(tree)
+    renamed = "usr/lib/x86_64-linux-gnu/.nfs000000000000471100000001"
+    (tree / renamed).hardlink_to(tree / LIBRARY)
+    old = replace(tree / LIBRARY)
+    maps = tree / "proc/1/maps"
+    maps.parent.mkdir(parents=True, exist_ok=True)
+    maps.write_text(f"7f0000000000-7f0000001000 r-xp 00000000 00:13 {old}    /{renamed}\n")
+    kept_files.release_unused_files(cluster)
+    assert kept_files.count_processes(tree) == 1
+    maps.unlink()  # as it is in the sandbox of the membership agent
+    kept_files.release_unused_files(cluster)
+    assert (tree / kept_files.REPLACED).read_text() == f"{old}\n"
+    assert (tree / kept_files.KEPT / str(old)).exists()

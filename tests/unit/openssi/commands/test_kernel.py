@@ -188,6 +188,23 @@ def test_status_names_the_nodes_that_run_replaced_programs_and_can_be_rebooted(c
     assert line.startswith("node 2 runs programs that an upgrade has replaced")
 
 
+@pytest.mark.parametrize(
+    ("role", "path", "named"),
+    [("init", "run/ssi/failover", "1-2"), ("node", "cluster/etc/failover.toml", "1-2"), ("init", "cluster/etc/failover.toml", "2")],
+    ids=["on a member", "on another node", "before the restart"],
+)  # fmt: skip
+def test_with_root_failover_status_names_the_init_node_too(
+    cluster_tree: Path, role: str, path: str, named: str
+) -> None:
+    (cluster_tree / "run/ssi/role").write_text(f"{role}\n")
+    (cluster_tree / path).write_text('device = "UUID=1"\n')
+    view = observe_cluster(cluster_tree)
+    for number in (1, 2):
+        view.loads[number] = Load(number, 0.0, 2, 2, 1000, 900, 60, NEW, 50, 1000.0, outdated=3)
+    lines = ssi_status.attention_lines(cluster_tree, view, [])
+    assert [line.partition(" runs ")[0] for line in lines] == [f"node {named}"] * 2
+
+
 def test_the_screen_that_is_watched_does_not_make_the_images_anew_each_time(
     cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
