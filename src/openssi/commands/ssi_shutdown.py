@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import argparse
+import json
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
@@ -40,7 +42,9 @@ def _parser() -> Parser:
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument("-h", "--halt", action="store_true", help="power off")
     mode.add_argument("-r", "--reboot", action="store_true", help="reboot")
-    mode.add_argument("--rolling", action="store_true", help="reboot one node after the other, the init node not")
+    mode.add_argument(
+        "--rolling", action="store_true", help="reboot one node after the other; the init node only with root failover"
+    )
     add_node_sets(parser, "-n", "--node")
     parser.add_argument(
         "-t",
@@ -75,16 +79,20 @@ def main(argv: Sequence[str]) -> int:
         targets = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living_numbers)
         if not targets:
             raise Error("no node is chosen", hint="cluster -v")
+    if options.rolling:
+        return _roll(root, living_numbers, first, targets, options)
     if configuration.this_node_number(root) != first and not options.dry_run:
         # this node is among those that go
         return run.run_interactive([remote_commands.ONNODE, str(first), "ssi-shutdown", *argv])
-    steps = plan_shutdown(living_numbers, first, targets, rolling=options.rolling)
+    steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
     verb = "poweroff" if options.halt else "reboot"
+    if first in targets and [first] not in steps:
+        print(f"node {first} stays up: it has the root of the nodes that do")
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
         return 0
     force = options.force
-    if not targets and not options.rolling and failover_settings.is_member(root):
+    if [first] in steps and failover_settings.is_member(root):
         off = failover_settings.read_failover_settings(root) is None  # from the next start on
         if off:
             failover.require_own_network(cluster)  # the root may have moved since
@@ -94,29 +102,109 @@ def main(argv: Sequence[str]) -> int:
         if off:
             failover.restore_grub(root)
     for step in steps:
-        _step(root, step, verb, first, limit=options.timeout, force=force, rolling=options.rolling)
+        _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
     return 0
 
 
-def plan_shutdown(living: Iterable[int], first: int, chosen: Sequence[int], *, rolling: bool) -> list[list[int]]:
-    """Return the steps: lists of nodes that go together. The init node ``first`` goes last, and not in a rolling reboot."""
-    nodes = sorted(set(chosen) & set(living) if chosen else living)
-    if chosen and (missing := sorted(set(chosen) - set(living))):
-        raise Error(f"node {remote_commands.format_ranges(missing)}: not up", hint="cluster -v")
-    if first in chosen and set(nodes) != set(living):
-        others = sorted(set(living) - set(nodes))
+def plan_shutdown(
+    living: Sequence[int], first: int, chosen: Sequence[int], *, excluding: bool = False
+) -> list[list[int]]:
+    """Return the steps: lists of nodes that go together. The init node ``first`` goes last, and only if all others do.
+
+    Otherwise it is an Error to choose it, unless the choice is made by ``excluding`` nodes: then it stays up, too.
+    """
+    numbers = _require_living(living, chosen)
+    others = [number for number in numbers if number != first]
+    if first in numbers and (staying := sorted(set(living) - set(numbers))):
+        if excluding and others:
+            return [others]
         raise Error(
-            f"node {first} has the root of node {remote_commands.format_ranges(others)}: it goes last",
+            f"node {first} has the root of node {remote_commands.format_ranges(staying)}: it goes last",
             hint="ssi-shutdown without --node takes all down in order; systemctl reboot on it makes the others wait for it",
         )
-    others = [number for number in nodes if number != first]
-    if rolling:
-        return [[number] for number in others]
-    return [step for step in (others, [first] if first in nodes else []) if step]
+    return [step for step in (others, [first] if first in numbers else []) if step]
 
 
-def _step(root: Path, numbers: list[int], verb: str, first: int, *, limit: float, force: bool, rolling: bool) -> None:
-    """Take ``numbers`` down together and wait until they are; in a rolling reboot until they are up again.
+def plan_rolling(
+    living: Sequence[int], first: int, chosen: Sequence[int], own: int | None, *, movable: bool
+) -> list[int]:
+    """Return the nodes in the order of a rolling reboot; the init node ``first`` is among them if the root is ``movable``.
+
+    It follows the others. The node ``own``, on which the command runs, is the very last: the command ends with it.
+    """
+    numbers = [number for number in _require_living(living, chosen) if movable or number != first]
+    if chosen and not numbers:
+        raise Error(
+            f"node {first} has the root, and without root failover no other node can take it",
+            hint="systemctl reboot on it makes the others wait for it",
+        )
+    return sorted(numbers, key=lambda number: (number == own, number == first))
+
+
+def _require_living(living: Sequence[int], chosen: Sequence[int]) -> list[int]:
+    """Return the nodes ``chosen``, or all ``living`` ones without a choice; Error when one is not up."""
+    if missing := sorted(set(chosen) - set(living)):
+        raise Error(f"node {remote_commands.format_ranges(missing)}: not up", hint="cluster -v")
+    return sorted(chosen or living)
+
+
+def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], options: argparse.Namespace) -> int:
+    """Reboot one node after the other, from this node: a connection to the init node would end when either of them goes."""
+    own = configuration.this_node_number(root)
+    movable = failover_settings.is_member(root) or (root / failover_settings.SETTINGS).exists()
+    for number in plan_rolling(living, first, chosen, own, movable=movable):
+        if options.dry_run:
+            print(f"move the root, reboot {number}" if movable and number == first else f"reboot {number}")
+            continue
+        if movable:
+            _release_member(root, number)
+        _step(root, [number], "reboot", own, limit=options.timeout, force=options.force, rolling=True)
+    return 0
+
+
+def _release_member(root: Path, number: int) -> None:
+    """Wait until root failover can do without node ``number``, and move the root away from it; Error when it cannot."""
+    end = time.monotonic() + _UP_S
+    announced = ""
+    moved = False
+    while True:
+        first = acting_init_node(root)
+        report = json.loads(remote_commands.ask_node(first, ["ssi-failover", "--json"])[-1])
+        if not report["on"]:
+            raise Error(
+                "root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r"
+            )
+        members = {member["number"]: member for member in report["members"]}
+        if number not in members:
+            return
+        serves = members[number]["serves"]
+        # Without the majority all members reset themselves.
+        if absent := [n for n, member in members.items() if n != number and not member["online"]]:
+            reason = f"node {remote_commands.format_ranges(absent)} does not vote"
+        elif serves and report["other-copy"]:
+            reason = "the other copy of the root is not complete"
+        elif serves and moved:
+            raise Error(f"node {number}: still serves the root", hint="ssi-failover")
+        elif serves:
+            print(remote_commands.ask_node(number, ["ssi-failover", "move"])[-1], flush=True)
+            moved = True
+            continue
+        elif first == number:
+            reason = "it is still the init node"
+        else:
+            return
+        if time.monotonic() >= end:
+            raise Error(f"node {number}: not rebooted: {reason}", hint="ssi-failover")
+        if reason != announced:
+            print(f"node {number}: waiting: {reason}", flush=True)
+            announced = reason
+        time.sleep(2)
+
+
+def _step(
+    root: Path, numbers: list[int], verb: str, own: int | None, *, limit: float, force: bool, rolling: bool
+) -> None:
+    """Take ``numbers`` down together and wait until they are; in a rolling reboot until they are up again. This is node ``own``.
 
     A node that does not go down within ``limit`` seconds is an Error, or with ``force`` a line.
     """
@@ -130,8 +218,8 @@ def _step(root: Path, numbers: list[int], verb: str, first: int, *, limit: float
             if answer.status not in (0, remote_commands.UNREACHED):
                 text = answer.output.decode(errors="replace").strip()
                 raise Error(f"node {answer.number}: systemctl {verb}: exit status {answer.status}: {text}")
-        if first in numbers:
-            return  # the root goes now, and this process with it
+        if own in numbers:
+            return  # this process goes with its node
         _wait(root, numbers, lambda word: word in (DOWN, membership.UCLEANUP), limit, "down", started)
     except Error as problem:
         if not force:

@@ -48,17 +48,17 @@ def test_ranges_name_every_number(numbers: set[int]) -> None:
 
 
 def test_the_root_goes_last() -> None:
-    assert ssi_shutdown.plan_shutdown([1, 2, 3], 1, [], rolling=False) == [[2, 3], [1]]
-    assert ssi_shutdown.plan_shutdown([1], 1, [], rolling=False) == [[1]]
-    assert ssi_shutdown.plan_shutdown([1, 2, 3], 1, [], rolling=True) == [[2], [3]]
-    assert ssi_shutdown.plan_shutdown([1, 2, 3], 1, [3], rolling=False) == [[3]]
+    assert ssi_shutdown.plan_shutdown([1, 2, 3], 1, []) == [[2, 3], [1]]
+    assert ssi_shutdown.plan_shutdown([1], 1, []) == [[1]]
+    assert ssi_shutdown.plan_rolling([1, 2, 3], 1, [], 1, movable=False) == [2, 3]
+    assert ssi_shutdown.plan_shutdown([1, 2, 3], 1, [3]) == [[3]]
 
 
 def test_the_root_is_not_taken_from_under_others() -> None:
     with pytest.raises(Error, match="node 1 has the root of node 2-3"):
-        ssi_shutdown.plan_shutdown([1, 2, 3], 1, [1], rolling=False)
+        ssi_shutdown.plan_shutdown([1, 2, 3], 1, [1])
     with pytest.raises(Error, match="node 4: not up"):
-        ssi_shutdown.plan_shutdown([1, 2], 1, [4], rolling=False)
+        ssi_shutdown.plan_shutdown([1, 2], 1, [4])
 
 
 def test_a_load_survives_the_wire() -> None:

@@ -1,0 +1,143 @@
+"""ssi-shutdown on some nodes, and on one after the other, in a cluster of four that is played here."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+from support.commands import invoke
+
+from openssi.cluster import (
+    configuration,
+    failover_engine,
+    failover_settings,
+    membership,
+    parallel_commands,
+    remote_commands,
+)
+from openssi.cluster.membership import DOWN, UP, Member
+from openssi.cluster.remote_commands import NodeResult
+from openssi.commands import ssi_shutdown
+
+
+@dataclass
+class Machines:
+    """Nodes 1 to 3 vote, 1 and 2 can serve the root. A node that reboots is down for one look, and then votes late."""
+
+    root: Path
+    server: int = 1
+    down: set[int] = field(default_factory=set)
+    absent: set[int] = field(default_factory=set)
+    off: set[int] = field(default_factory=set)
+    copies: list[str] = field(default_factory=list)
+    events: list[str] = field(default_factory=list)
+
+    def read_members(self, _: Path) -> dict[int, Member]:
+        down, self.down = self.down | self.off, set()
+        return {
+            n: Member(n, DOWN if n in down else UP, "", "init" if n == self.server else "node", "")
+            for n in (1, 2, 3, 4)
+        }
+
+    def run_on_nodes(self, numbers: Iterable[int], argv: list[str], **_: object) -> list[NodeResult]:
+        if argv[0] == "systemctl":
+            self.events += [f"{argv[1]} {number}" for number in numbers]
+            self.down, self.absent = set(numbers), set(numbers)
+        return []
+
+    def ask_node(self, number: int, argv: list[str]) -> list[str]:
+        assert number == self.server
+        if argv == ["ssi-failover", "move"]:
+            assert not self.absent and not self.copies
+            self.server = 3 - self.server
+            self.events.append(f"move to {self.server}")
+            return ["moved"]
+        absent, self.absent = self.absent | self.off, set()
+        members = [vars(failover_engine.EngineMember(n, n not in absent, n == self.server)) for n in (1, 2, 3)]
+        copy = self.copies.pop() if self.copies else None
+        return [
+            json.dumps(
+                {"on": (self.root / failover_settings.SETTINGS).exists(), "members": members, "other-copy": copy}
+            )
+        ]
+
+    def use_failover(self) -> None:
+        (self.root / failover_settings.SETTINGS).write_text('device = "UUID=1"\n')
+        (self.root / "run/ssi/failover").touch()
+
+
+@pytest.fixture
+def machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machines:
+    with (cluster_tree / configuration.TABLE).open("a") as table:
+        table.writelines(f"{n}\t10.0.0.{n}\t52:54:00:00:00:0{n}\tP\t0\t-\n" for n in (3, 4))
+    played = Machines(cluster_tree)
+    monkeypatch.setattr(membership, "read_members", played.read_members)
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", played.run_on_nodes)
+    monkeypatch.setattr(remote_commands, "ask_node", played.ask_node)
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    return played
+
+
+@pytest.mark.parametrize(
+    "line", ["--rolling -x 4", "--rolling -w @up -x 4", "--rolling -w 1-3", "-r -x 4", "-r -w @up -x 4"]
+)
+def test_the_init_node_stays_up_with_the_nodes_that_are_left_out(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 0
+    assert machines.events == ["reboot 2", "reboot 3"]
+
+
+@pytest.mark.parametrize("line", ["--rolling -w 1", "-r -w 1-3", "-r -x 2-4"])
+def test_the_init_node_is_refused_while_others_need_it(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 1
+    assert machines.events == []
+
+
+def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
+    machines.use_failover()
+    machines.off = {4}
+    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: machines.events.append("end") or [])
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "-x", "4") == 0
+    assert machines.events == ["end", "reboot 2", "reboot 3", "reboot 1"]
+
+
+@pytest.mark.parametrize(
+    ("own", "events"),
+    [
+        (1, "reboot 2, reboot 3, reboot 4, move to 2, reboot 1"),
+        (2, "reboot 3, reboot 4, move to 2, reboot 1, move to 1, reboot 2"),
+        (4, "reboot 2, reboot 3, move to 2, reboot 1, reboot 4"),
+    ],
+)
+def test_with_root_failover_every_node_is_rebooted_and_none_while_it_serves(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, own: int, events: str
+) -> None:
+    machines.use_failover()
+    machines.copies = ["50 % are copied"] * 8
+    (machines.root / "run/ssi/nodenum").write_text(f"{own}\n")
+    if own == 4:
+        (machines.root / "run/ssi/failover").unlink()
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling", "--dry-run") == 0
+    assert machines.events == []
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 0
+    assert ", ".join(machines.events) == events
+
+
+def test_no_member_is_rebooted_while_another_is_missing_or_failover_is_about_to_end(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    machines.off = {3}
+    monkeypatch.setattr(ssi_shutdown, "_UP_S", 0.0)
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
+    assert "node 2: not rebooted: node 3 does not vote" in capsys.readouterr().err
+    (machines.root / failover_settings.SETTINGS).unlink()
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
+    assert "needs a restart of the whole cluster" in capsys.readouterr().err
+    assert machines.events == []
