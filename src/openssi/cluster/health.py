@@ -19,16 +19,19 @@ from openssi.cluster import (
     differences,
     failover,
     failover_settings,
+    fstab,
     interfaces,
     link_repair,
     root_copies,
     service_address,
 )
 from openssi.cluster.configuration import Cluster
+from openssi.cluster.first_node_plan import ON_ROOT
 from openssi.cluster.service_address import CardAddress
 from openssi.core import link_probes, run
 from openssi.core.errors import Error
 from openssi.netboot import dhcp
+from openssi.netboot.network import HTTP_PORT
 
 _ROOT_SERVERS = (
     "openssi-service-address.service",
@@ -36,13 +39,22 @@ _ROOT_SERVERS = (
 )  # with root failover the HA layer stands for them
 UNITS = (
     *_ROOT_SERVERS, "openssi-membership.service", "openssi-dnsmasq.service",
-    "openssi-httpd.service", "openssi-loads.service", "chrony.service", "ssh.service",
+    "openssi-httpd.service", "openssi-loads.service", "openssi-cdsl.service", "chrony.service", "ssh.service",
 )  # fmt: skip
 _LOW, _FULL = 0.10, 0.03  # free part of a filesystem: a warning, a failure soon
 _JOURNALS = 0.15  # of the root's filesystem
 _EXPORTS = "/var/lib/nfs/etab"  # the HA layer, which has a root of its own, exports /srv/root
 _REFRESH = "systemctl restart openssi-refresh"
 _TIMEOUT_S = 20
+KERNEL = "the kernel"  # ss names no program then
+_SERVERS = {
+    "udp 67": ("dnsmasq",), "udp 69": ("dnsmasq",), f"tcp {HTTP_PORT}": ("busybox", "httpd"), "tcp 2049": (),
+    "tcp 7946": ("serf",), "udp 7946": ("serf",),
+}  # fmt: skip
+_WILDCARDS = ("0.0.0.0", "*", "[::]")  # noqa: S104  # compared, not bound
+_USER = re.compile(r'users:\(\("([^"]+)"')
+_ON_DISK = {"zfs", "btrfs", "ext2", "ext3", "ext4", "xfs", "f2fs"}
+_OWN = ("/boot", "/media", "/mnt", "/run", "/cluster")  # no node needs them from a disk of the first one
 _INCLUDE = "include /etc/ssh/sshd_config.d/*.conf first in sshd_config"
 _MATCH = "leave the interconnect out of your Match for root: Match Address *,!NETWORK"
 _SSH_NEEDS = {
@@ -203,6 +215,68 @@ def rule_problems(_cluster: Cluster) -> Iterator[Problem]:
         yield Problem("rules", text, "systemctl reload openssi-membership", critical=True)
 
 
+def _check_ports(cluster: Cluster) -> Iterator[Problem]:
+    address = cluster.init_node.ip
+    for port, program in parse_listeners(
+        list_sockets(), cluster.settings.interface, [address, cluster.service_address]
+    ):
+        if port in _SERVERS and program not in (KERNEL, *_SERVERS[port]):
+            yield port_problem(port, program, address)
+
+
+def list_sockets() -> str:
+    """Return the sockets that programs listen on, as ss prints them."""
+    words = ["ss", "--no-header", "--listening", "--numeric", "--tcp", "--udp", "--processes"]
+    return run.output(words, timeout=run.PATIENCE_S).decode()
+
+
+def parse_listeners(listing: str, card: str, addresses: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield port, such as ``udp 67``, and program of each socket in ``listing`` that listens on ``addresses`` of ``card``."""
+    for line in listing.splitlines():
+        words = line.split()
+        if len(words) < 5:
+            continue
+        where, _, port = words[4].rpartition(":")
+        address, _, device = where.partition("%")
+        if address in (*_WILDCARDS, *addresses) and device in ("", card):
+            yield f"{words[0]} {port}", match[1] if (match := _USER.search(line)) else KERNEL
+
+
+def port_problem(port: str, program: str, address: str) -> Problem:
+    """Return the warning that ``program`` has a port of the cluster's servers."""
+    text = f"{program} has {port}, which the cluster's servers need on {address}"
+    return Problem("ports", text, f"let {program} listen on its own addresses alone")
+
+
+def _check_mounts(cluster: Cluster) -> Iterator[Problem]:
+    table = derived_files.read_text_or_empty(cluster.root / "etc/fstab")
+    yield from mount_problems((cluster.root / "proc/self/mountinfo").read_text(), table)
+
+
+def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
+    """Yield a problem for each mount in ``mountinfo`` (proc(5)) that must be on the root, or is not in /etc/fstab (``table``)."""
+    table_points = {entry.point for entry in fstab.parse_fstab(table)}
+    for line in mountinfo.splitlines():
+        words, _, rest = line.partition(" - ")
+        root, point = words.split()[3:5]
+        kind = rest.split()[0]
+        if kind not in _ON_DISK or point == "/" or "/cluster/node" in root:
+            continue
+        if any(f"{path}/".startswith(f"{point}/") for path in ON_ROOT):
+            text = f"{point} is a separate filesystem ({kind}); every node needs it on the root's"
+            yield Problem("mounts", text, "move it there, or install with another layout", critical=True)
+        elif point not in table_points and not point.startswith(_OWN):
+            text = f"{point} ({kind}) is not in /etc/fstab: other nodes do not see it"
+            yield Problem("mounts", text, "put it there: ssi-fstab(5)")
+
+
+def _check_locks(cluster: Cluster) -> Iterator[Problem]:
+    """Check that the root's server gives no delegations: see nfs-server.service.d/openssi.conf."""
+    if derived_files.read_text_or_empty(cluster.root / "proc/sys/fs/leases-enable").strip() == "1":
+        text = "fs.leases-enable is 1: after a restart of this node two nodes may hold the same lock"
+        yield Problem("locks", text, "sysctl fs.leases-enable=0, and take it out of /etc/sysctl.d")
+
+
 def _check_space(cluster: Cluster) -> Iterator[Problem]:
     for path in ("/", "/run"):
         yield from space_problems(path, os.statvfs(cluster.root / path.lstrip("/")))
@@ -320,6 +394,9 @@ _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
     "links": link_problems,
     "resolver": lambda cluster: resolver_problems(cluster.root),
     "rules": rule_problems,
+    "ports": _check_ports,
+    "mounts": _check_mounts,
+    "locks": _check_locks,
     "space": _check_space,
     "journals": _check_journals,
     "apparmor": _check_denials,

@@ -12,22 +12,17 @@ from openssi.cluster import derived_files, fstab, health, interfaces
 from openssi.cluster.answers import CheckedAnswers
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.first_node_plan import ON_ROOT, SSHD, sshd_text
+from openssi.cluster.first_node_plan import SSHD, sshd_text
 from openssi.cluster.health import Problem
 from openssi.cluster.interfaces import Interface
-from openssi.core import link_probes, run
+from openssi.core import link_probes
 from openssi.core.errors import Error
 from openssi.netboot.network import HTTP_PORT
 
-_KERNEL = "the kernel"  # ss names no program then
 # The ports of our servers, with the program of Debian's that ssi-create stops or configures itself.
 _PORTS = {
-    "udp 67": "", "udp 69": "", f"tcp {HTTP_PORT}": "", "tcp 2049": _KERNEL, "tcp 7946": "serf", "udp 7946": "serf",
+    "udp 67": "", "udp 69": "", f"tcp {HTTP_PORT}": "", "tcp 2049": health.KERNEL, "tcp 7946": "serf", "udp 7946": "serf",
 }  # fmt: skip
-_WILDCARDS = ("0.0.0.0", "*", "[::]")  # noqa: S104  # compared, not bound
-_USER = re.compile(r'users:\(\("([^"]+)"')
-_ON_DISK = {"zfs", "btrfs", "ext2", "ext3", "ext4", "xfs", "f2fs"}
-_OWN = ("/boot", "/media", "/mnt", "/run", "/cluster")  # no node needs them from a disk of the first one
 
 
 def find_obstacles(answers: CheckedAnswers) -> list[Problem]:
@@ -37,14 +32,17 @@ def find_obstacles(answers: CheckedAnswers) -> list[Problem]:
     return health.run_checks(
         {
             "mounts": lambda: [
-                *mount_problems(Path("/proc/self/mountinfo").read_text(), _fstab()),
+                *health.mount_problems(Path("/proc/self/mountinfo").read_text(), _fstab()),
                 *remote_mount_warnings(_fstab()),
             ],
             # The cluster has no other node yet that could miss it.
             "resolver": lambda: [replace(problem, critical=False) for problem in health.resolver_problems(Path("/"))],
             "ssh": lambda: sshd_obstacles(answers.nic),
             "exports": lambda: export_warnings(Path("/")),
-            "ports": lambda: port_problems(_listening(), answers.nic),
+            # In a cluster they are ours.
+            "ports": lambda: (
+                [] if Path("/run/ssi/nodenum").exists() else port_problems(health.list_sockets(), answers.nic)
+            ),
             "network": lambda: _network_problems(answers),
         }
     )
@@ -82,14 +80,6 @@ def _fstab() -> str:
     return derived_files.read_text_or_empty(Path("/etc/fstab"))
 
 
-def _listening() -> str:
-    """Return the sockets that programs other than the cluster's listen on, as ss prints them."""
-    if Path("/run/ssi/nodenum").exists():
-        return ""  # ours
-    words = ["ss", "--no-header", "--listening", "--numeric", "--tcp", "--udp", "--processes"]
-    return run.output(words, timeout=run.PATIENCE_S).decode()
-
-
 def require_free_addresses(cluster: Cluster, nodes: Iterable[Node]) -> None:
     """Raise Error when a machine on the interconnect has the address of one of ``nodes`` but another MAC."""
     macs = {node.ip: node.mac for node in nodes}
@@ -124,18 +114,9 @@ def _network_problems(answers: CheckedAnswers) -> Iterator[Problem]:
 
 def port_problems(listing: str, nic: Interface) -> Iterator[Problem]:
     """Yield a warning for each program in the output ``listing`` of ``ss`` that has a port which we need on ``nic``."""
-    for line in listing.splitlines():
-        words = line.split()
-        if len(words) < 5:
-            continue
-        where, _, port = words[4].rpartition(":")
-        address, _, card = where.partition("%")
-        name = f"{words[0]} {port}"
-        user = match[1] if (match := _USER.search(line)) else _KERNEL
-        here = address in (*_WILDCARDS, nic.ip) and card in ("", nic.name)
-        if name in _PORTS and user != _PORTS[name] and here:
-            text = f"{user} has {name}, which the cluster's servers need on {nic.ip}"
-            yield Problem("ports", text, f"let {user} listen on its own addresses alone")
+    for port, program in health.parse_listeners(listing, nic.name, [nic.ip]):
+        if port in _PORTS and program != _PORTS[port]:
+            yield health.port_problem(port, program, nic.ip)
 
 
 def export_warnings(root: Path) -> Iterator[Problem]:
@@ -150,23 +131,6 @@ def export_warnings(root: Path) -> Iterator[Problem]:
                     f"{words[0]} in /{path.relative_to(root)}: the NFS server will answer nodes alone, by NFS version 4"
                 )
                 yield Problem("exports", text, "move the line to /cluster/etc/exports: see README.nfs-server")
-
-
-def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
-    """Yield a problem for each mount in ``mountinfo`` (proc(5)) that must be on the root, or is not in /etc/fstab (``table``)."""
-    table_points = {entry.point for entry in fstab.parse_fstab(table)}
-    for line in mountinfo.splitlines():
-        words, _, rest = line.partition(" - ")
-        root, point = words.split()[3:5]
-        kind = rest.split()[0]
-        if kind not in _ON_DISK or point == "/" or root.startswith("/cluster/node"):
-            continue
-        if any(f"{path}/".startswith(f"{point}/") for path in ON_ROOT):
-            text = f"{point} is a separate filesystem ({kind}); every node needs it on the root's"
-            yield Problem("mounts", text, "move it there, or install with another layout", critical=True)
-        elif point not in table_points and not point.startswith(_OWN):
-            text = f"{point} ({kind}) is not in /etc/fstab: other nodes do not see it"
-            yield Problem("mounts", text, "put it there: ssi-fstab(5)")
 
 
 def remote_mount_warnings(table: str) -> Iterator[Problem]:

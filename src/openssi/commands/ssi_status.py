@@ -87,21 +87,19 @@ def main(argv: Sequence[str]) -> int:
 def check_init_node(root: Path, *, as_json: bool) -> int:
     """Print the problems of the cluster with their remedies; return the exit status that monitoring programs expect."""
     try:
-        view = observe_cluster(root)
-        problems = [
-            *health.check_cluster(view.cluster),
-            *(Problem("nodes", line) for line in _node_lines(root, view)),
-            *(Problem("images", line) for line in installed_images.list_image_problems(root)),
-        ]
+        cluster = configuration.load_cluster(root)
     except Error as error:
         print(json.dumps({"status": "unknown", "reason": str(error)}) if as_json else f"unknown: {error}")
         return 3
+    checks: dict[str, health.Check] = {
+        "nodes": lambda: [Problem("nodes", line) for line in _node_lines(root, observe_cluster(root))],
+        "images": lambda: [Problem("images", line) for line in installed_images.list_image_problems(root)],
+    }
+    problems = [*health.check_cluster(cluster), *health.run_checks(checks)]
     status = 2 if any(problem.critical for problem in problems) else 1 if problems else 0
     if as_json:
         word = ("well", "warning", "critical")[status]
-        print(
-            json.dumps({"name": view.cluster.name, "status": word, "problems": [vars(problem) for problem in problems]})
-        )
+        print(json.dumps({"name": cluster.name, "status": word, "problems": [vars(problem) for problem in problems]}))
     else:
         print("\n".join(map(str, problems)) or "all is well")
     return status
@@ -150,13 +148,14 @@ def _node_lines(root: Path, view: ClusterView) -> list[str]:
         load = view.loads.get(number)
         if state == DOWN:
             last = next((transition for transition in reversed(view.history) if transition.node == number), None)
-            problems.append(f"node {number} is DOWN{f' since {last.when}: {last.cause}' if last else ''}")
+            since = f" since {last.when}: {last.cause}" if last else ""
+            problems.append(f"node {number} is DOWN{since} (switch it on, or remove it: ssi-rmnode {number})")
         elif state in LIVING and load is None:
             problems.append(
                 f"node {number} is {state} but sends no load (onnode {number} systemctl status openssi-loads)"
             )
         elif load is not None and load.free_mib < load.memory_mib * _LOW_MEMORY:
-            problems.append(f"node {number} has {load.free_mib} MiB of memory left")
+            problems.append(f"node {number} has {load.free_mib} MiB of memory left (onnode {number} top -o %MEM)")
     return [*problems, *_other_kernels(root, view), *_outdated_nodes(root, view)]
 
 

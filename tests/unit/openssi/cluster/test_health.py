@@ -11,6 +11,7 @@ import pytest
 from support import machine_tree
 from support.clusters import EARTH, create_cluster
 from support.commands import invoke
+from support.tools import ROOT
 
 from openssi.cluster import configuration, health, nodes, obstacles
 from openssi.cluster.configuration import Cluster
@@ -203,7 +204,7 @@ def test_what_is_mounted_counts_and_not_only_fstab() -> None:
 25 20 8:3 / /boot rw - ext4 /dev/sda3 rw
 26 20 0:5 / /proc rw - proc proc rw
 """
-    var, srv = obstacles.mount_problems(mountinfo, "UUID=1 / ext4\nUUID=2 /home ext4\n")
+    var, srv = health.mount_problems(mountinfo, "UUID=1 / ext4\nUUID=2 /home ext4\n")
     assert (var.critical, var.text[:4]) == (True, "/var")
     assert (srv.critical, srv.text) == (False, "/srv (zfs) is not in /etc/fstab: other nodes do not see it")
     with pytest.raises(Error, match="mounts: /var is a separate filesystem"):
@@ -227,8 +228,6 @@ def test_monitoring_gets_its_exit_status(
     status: int,
     word: str,
 ) -> None:
-    assert invoke(monkeypatch, ssi_status, "--check") == 3
-    assert capsys.readouterr().out.startswith("unknown: /run/ssi/members.json: no such file")
     (cluster.root / "run/ssi").mkdir(parents=True)
     (cluster.root / "run/ssi/members.json").write_text('{"members": []}')
     monkeypatch.setattr(health, "_CHECKS", {"all": lambda _: found})
@@ -237,6 +236,53 @@ def test_monitoring_gets_its_exit_status(
     assert invoke(monkeypatch, ssi_status, "--check", "--json") == status
     report = json.loads(capsys.readouterr().out)
     assert (report["status"], len(report["problems"])) == (word, len(found))
+
+
+def test_without_membership_the_rest_is_checked_and_without_a_table_nothing(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(health, "_CHECKS", {"all": lambda _: [Problem("space", "none", critical=True)]})
+    assert invoke(monkeypatch, ssi_status, "--check") == 2
+    assert capsys.readouterr().out.startswith(
+        "critical: space: none\nwarning: nodes: not checked: /run/ssi/members.json"
+    )
+    (cluster.root / configuration.TABLE).unlink()
+    assert invoke(monkeypatch, ssi_status, "--check") == 3
+    assert capsys.readouterr().out.startswith("unknown: ")
+
+
+def test_ports_mounts_and_delegations_of_a_running_init_node_are_checked(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sockets = [
+        'udp UNCONN 0 0 0.0.0.0%eth1:67 0.0.0.0:* users:(("dnsmasq",pid=9,fd=4))',
+        'udp UNCONN 0 0 10.0.0.254:69 0.0.0.0:* users:(("dnsmasq",pid=9,fd=5))',
+        'tcp LISTEN 0 9 10.0.0.1:338 0.0.0.0:* users:(("busybox",pid=8,fd=3))',
+        'tcp LISTEN 0 9 10.0.0.1:7946 0.0.0.0:* users:(("serf",pid=7,fd=3))',
+        "tcp LISTEN 0 64 10.0.0.254:2049 0.0.0.0:*",
+    ]
+    monkeypatch.setattr(health, "list_sockets", lambda: "\n".join(sockets))
+    monkeypatch.setattr(health, "_CHECKS", {area: health._CHECKS[area] for area in ("ports", "mounts", "locks")})
+    mounts, leases = cluster.root / "proc/self/mountinfo", cluster.root / "proc/sys/fs/leases-enable"
+    for path in (mounts, leases):
+        path.parent.mkdir(parents=True, exist_ok=True)
+    own = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 8:1 /@root/cluster/node1 /cluster/self rw - btrfs /dev/sda1 rw\n"
+    mounts.write_text(own)
+    leases.write_text("0\n")
+    assert health.check_cluster(cluster) == []
+    sockets.append('udp UNCONN 0 0 0.0.0.0:69 0.0.0.0:* users:(("in.tftpd",pid=6,fd=4))')
+    mounts.write_text(own + "24 20 0:31 / /srv rw - zfs pool/srv rw\n")
+    leases.write_text("1\n")
+    assert [problem.text.split()[0] for problem in health.check_cluster(cluster)] == [
+        "in.tftpd",
+        "/srv",
+        "fs.leases-enable",
+    ]
+
+
+def test_the_daemons_of_a_node_are_among_the_units_that_are_checked() -> None:
+    units = (ROOT / "node/usr/lib/systemd/system").glob("*.service")
+    assert {unit.name for unit in units if "Restart=always" in unit.read_text()} <= set(health.UNITS)
 
 
 def test_a_check_that_fails_is_a_warning_and_stops_no_other() -> None:

@@ -1,4 +1,4 @@
-"""What ssi-status tells of the cluster virtual IP."""
+"""The problems that ssi-status names: of nodes, and of the cluster virtual IP."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ import pytest
 
 from openssi.cluster import configuration
 from openssi.cluster.cluster_view import ClusterView, observe_cluster
+from openssi.cluster.load_figures import Load
+from openssi.cluster.membership import DOWN
 from openssi.commands import ssi_status
 from openssi.core.network_links import NetworkLink, parse_links
 from openssi.cvip import cvip_state, port_weights
@@ -31,6 +33,16 @@ def test_a_cvip_that_nobody_can_reach_is_a_problem(cluster_tree: Path, monkeypat
     [line] = [line for line in _lines(view) if "CVIP" in line]
     assert line.startswith(f"the CVIP {CVIP} keeps its last settings: ")
     assert "cvip.toml" in line
+
+
+def test_a_node_that_is_down_or_short_of_memory_comes_with_a_remedy(cluster_tree: Path) -> None:
+    view = observe_cluster(cluster_tree)
+    view.loads[1] = Load(1, 0.0, 2, 2, 1000, 10, 60, "6.12", 50)
+    view.states[2] = DOWN
+    assert _lines(view) == [
+        "node 1 has 10 MiB of memory left (onnode 1 top -o %MEM)",
+        "node 2 is DOWN (switch it on, or remove it: ssi-rmnode 2)",
+    ]
 
 
 def _lines(view: ClusterView) -> list[str]:
