@@ -96,6 +96,11 @@ def _add_listed(cluster: Cluster, listed: Sequence[ListedNode], options: argpars
     requests = node_lists.complete_requests(cluster, listed, options.boot_protocol or "P")
     added = node_requests.check_requests(cluster, requests)
     names = {node: request.nodename for node, request in zip(added, requests, strict=True)}
+    codes = {lease.mac: lease.code for lease in waiting_machines(cluster)}
+    for node, name in names.items():
+        if options.all_waiting or codes.get(node.mac):
+            code = f"code {codes[node.mac]}" if codes.get(node.mac) else "no code yet"
+            print(f"{name}: {node.mac} shows {code} on its console")
     if options.dry_run:
         print("\n".join(differences.add_difference(cluster, names)))
         return 0

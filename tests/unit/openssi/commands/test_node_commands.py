@@ -140,6 +140,18 @@ def test_all_that_wait_are_added_in_the_order_of_their_cards(
     assert [configuration.load_cluster(tree).node(number).mac for number in (3, 4)] == [mac(7), mac(8)]
 
 
+@pytest.mark.parametrize("words", [["--dry-run"], []])
+def test_all_that_wait_are_shown_with_the_codes_of_their_consoles(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], words: list[str]
+) -> None:
+    (tree / dhcp.LEASES).write_text(f"4000000000 {mac(7)} 10.0.0.207 code-4711 *\n4000000000 {mac(8)} 10.0.0.208 * *\n")
+    assert invoke(monkeypatch, ssi_addnode, "--all-waiting", *words) == 0
+    assert capsys.readouterr().out.splitlines()[:2] == [
+        f"node3: {mac(7)} shows code 4711 on its console",
+        f"node4: {mac(8)} shows no code yet on its console",
+    ]
+
+
 def test_a_full_cluster_is_added_at_once(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     rack = tree / "rack"
     rack.write_text("".join(f"{number} {mac(number)}\n" for number in range(3, 126)))
