@@ -19,6 +19,7 @@ from openssi.netboot.sync import TftpChanges, compare_tftp_tree, sync_tftp_tree
 from openssi.netboot.tftp_tree import TftpPlan
 
 _DNSMASQ = "openssi-dnsmasq.service"
+_SERVED = "run/ssi/root/served-here"  # by the HA layer
 
 
 def sync_boot_server(
@@ -57,19 +58,32 @@ def _plan(cluster: Cluster, images: Sequence[KernelImage], settings: KernelSetti
     )
 
 
-def reload_boot_server(cluster: Cluster, say: Callable[[str], None]) -> None:
+def reload_boot_server(cluster: Cluster, say: Callable[[str], None]) -> bool:
     """Make the servers on the init node follow the files made from the table; ``say`` gets a line for each failure.
 
-    On another node nothing is done: the init node watches the table (openssi-refresh.path).
+    Returns False if the exports have failed, for which no server's unit fails. On another node nothing is done:
+    the init node watches the table (openssi-refresh.path).
     """
     root = cluster.root
     if root != Path("/") or not configuration.is_init_node(root) or not Path("/run/systemd/system").is_dir():
-        return
-    for argv in reload_commands(cluster, restart=has_newer_settings(root, _start_of_dnsmasq())):
-        try:
-            run.run(argv, timeout=run.PATIENCE_S)
-        except Error as problem:
-            say(f"warning: {run.format_command(argv)}: {problem}")
+        return True
+    return reload_servers(cluster, say, restart=has_newer_settings(root, _start_of_dnsmasq()))
+
+
+def reload_servers(cluster: Cluster, say: Callable[[str], None], *, restart: bool) -> bool:
+    """Run all of reload_commands(), with a line for each that fails; return False if the root is served here and not exported."""
+    exported, *_ = [_try_command(argv, say) for argv in reload_commands(cluster, restart=restart)]
+    # The root may just have moved to another node, which exports it.
+    return exported or (failover_settings.is_member(cluster.root) and not (cluster.root / _SERVED).exists())
+
+
+def _try_command(argv: Sequence[str], say: Callable[[str], None]) -> bool:
+    try:
+        run.run(argv, timeout=run.PATIENCE_S)
+    except Error as problem:
+        say(f"warning: {run.format_command(argv)}: {problem}")
+        return False
+    return True
 
 
 def _start_of_dnsmasq() -> str:
@@ -93,7 +107,7 @@ def has_newer_settings(root: Path, started: str) -> bool:
 def reload_commands(cluster: Cluster, *, restart: bool = False) -> list[list[str]]:
     """Return the commands that make the running servers follow the table; one that is not running reads it when it starts.
 
-    ``restart`` is for new settings: while they run, the servers read the nodes only.
+    The first one is for the exports. ``restart`` is for new settings: while they run, the servers read the nodes only.
     """
     on = derived_files.boot_network(cluster)
     leases = dhcp.read_leases(cluster.root / dhcp.LEASES)

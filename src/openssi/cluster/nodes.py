@@ -97,8 +97,11 @@ def change_node(root: Path, old: Node, new: Node, nodename: str | None = None, s
     return changed
 
 
-def refresh_cluster(root: Path, say: Say) -> None:
-    """Update everything made from the table: trust, exports, DHCP and boot entries; the caller holds the lock."""
+def refresh_cluster(root: Path, say: Say) -> bool:
+    """Update everything made from the table: trust, exports, DHCP and boot entries; the caller holds the lock.
+
+    Returns False if the NFS server has not taken the exports.
+    """
     cluster = configuration.load_cluster(root)
     for line in derived_files.duplicate_names(cluster):
         say(f"warning: {line}")
@@ -107,7 +110,7 @@ def refresh_cluster(root: Path, say: Say) -> None:
         boot_services.sync_boot_server(cluster, say=say)
     except Error as problem:
         say(f"warning: boot entries not written: {problem}; fix this, then run ssi-ksync")
-    boot_services.reload_boot_server(cluster, say)
+    return boot_services.reload_boot_server(cluster, say)
 
 
 def _read_table(root: Path) -> str:

@@ -10,6 +10,7 @@ from openssi.cluster import configuration, node_directories, nodes, service_addr
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
+from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
 
 
@@ -18,7 +19,7 @@ def _parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Finish interrupted changes, then update the derived files; does nothing on other nodes."""
+    """Finish interrupted changes, then update the derived files; does nothing on other nodes. Error when the exports fail."""
     _parser().parse_args(argv)
     root = root_directory()
     if not configuration.cluster_exists(root) or not configuration.is_init_node(root):
@@ -29,7 +30,11 @@ def main(argv: Sequence[str]) -> int:
         node_directories.make_listed_directories(root, print)
         if root == Path("/"):
             follow_card(root)
-        nodes.refresh_cluster(root, print)
+        if not nodes.refresh_cluster(root, print):
+            raise Error(
+                "the NFS server has not taken all exports: a node may get no root",
+                hint="correct what the warning names, then systemctl restart openssi-refresh",
+            )
     return 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+from functools import partial
 from ipaddress import IPv4Interface
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
 from openssi.cluster.placement import LoadlevelSettings
 from openssi.commands import exchange_loads, refresh, ssi_addnode, ssi_rmnode
+from openssi.core.errors import Error
 from openssi.cvip import port_weights
 from openssi.cvip.port_weights import CvipSettings, PortWeight
 from openssi.netboot import dhcp
@@ -165,6 +167,34 @@ def test_a_card_that_was_renamed_is_followed(tree: Path, monkeypatch: pytest.Mon
     with configuration.lock_cluster(tree):
         nodes.refresh_cluster(tree, lambda line: pytest.fail(line))
     assert "interface=enp3s0\n" in (tree / "cluster/etc/dnsmasq.conf").read_text()
+
+
+@pytest.mark.parametrize(
+    ("failing", "marks", "status"),
+    [
+        ("exportfs", [], 1),
+        ("/lib/failover/export", ["failover", "root/served-here"], 1),
+        ("/lib/failover/export", ["failover"], 0),  # the root has moved away
+        ("systemctl", [], 0),  # that server's own unit fails
+    ],
+)
+def test_the_update_fails_with_the_exports_and_reloads_the_other_servers_nevertheless(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, failing: str, marks: list[str], status: int
+) -> None:
+    calls = []
+
+    def run(argv: list[str], **_: object) -> None:
+        calls.append(argv[0])
+        if failing in argv:
+            raise Error("exit status 1")
+
+    (tree / "run/ssi/root").mkdir(parents=True)
+    for mark in marks:
+        (tree / "run/ssi" / mark).touch()
+    monkeypatch.setattr("openssi.core.run.run", run)
+    monkeypatch.setattr(boot_services, "reload_boot_server", partial(boot_services.reload_servers, restart=False))
+    assert invoke(monkeypatch, refresh) == status
+    assert calls[-1] == "systemctl"
 
 
 def test_the_servers_restart_for_settings_that_an_update_before_this_one_wrote(tree: Path) -> None:
