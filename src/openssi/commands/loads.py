@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, load_figures
+from openssi.cluster import configuration, load_figures, node_sets
 from openssi.commands import root_directory
-from openssi.commands.parsers import Parser, make_parser
+from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
 
 
@@ -15,24 +15,27 @@ def _parser() -> Parser:
     parser = make_parser(
         "loads", "Print the load of each node: 100 is one running or waiting task per processor.", reports=True
     )
-    parser.add_argument("-n", "--node", metavar="NODE", help="only this node, by number or name")
+    add_node_sets(parser, "-n", "--node")
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Print ``node: load`` lines; Error when no load is known, or none of the node that was asked for."""
+    """Print ``node: load`` lines; Error when no load is known, or, after the others, for a node that was asked for."""
     options = _parser().parse_args(argv)
     root = root_directory()
-    loads = dict(sorted(load_figures.read_loads(root).items()))
-    if options.node is not None:
-        number = configuration.load_cluster(root).find(options.node).number
-        if number not in loads:
-            raise Error(f"node {number}: its load is not known", hint=f"onnode {number} systemctl status openssi-loads")
-        loads = {number: loads[number]}
-    if not loads:
+    known = load_figures.read_loads(root)
+    if not known and not options.nodes:
         raise Error(f"/{load_figures.FILE}: no load is known", hint="systemctl status openssi-loads")
+    numbers = sorted(known)
+    if options.nodes or options.exclude:
+        numbers = node_sets.choose_nodes(configuration.load_cluster(root), options.nodes, options.exclude, numbers)
+    loads = {number: known[number] for number in numbers if number in known}
     if options.json:
         print(json.dumps([{"number": n, "load": load.level, "tasks": load.tasks} for n, load in loads.items()]))
     else:
-        print("\n".join(f"{number}: {load.level}" for number, load in loads.items()))
+        for number, load in loads.items():
+            print(f"{number}: {load.level}")
+    if missing := [str(number) for number in numbers if number not in known]:
+        hint = f"onnode {missing[0]} systemctl status openssi-loads"
+        raise Error(f"node {','.join(missing)}: its load is not known", hint=hint)
     return 0

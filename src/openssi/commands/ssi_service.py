@@ -37,6 +37,10 @@ def _parser() -> Parser:
     )
     parser.add_argument("--now", action="store_true", help="start or stop the unit on the nodes at once")
     parser.add_argument(
+        "-x", "--exclude", metavar="NODE", action="append", default=[],
+        help="with set, drain and undrain: not these nodes; may be repeated",
+    )  # fmt: skip
+    parser.add_argument(
         "action", nargs="?", choices=("list", "set", "reset", "drain", "undrain"), default="list", help="default: list"
     )
     parser.add_argument(
@@ -51,6 +55,8 @@ def main(argv: Sequence[str]) -> int:
     parser = _parser()
     options = parser.parse_args(argv)
     root = root_directory()
+    if options.exclude and (options.action in ("list", "reset") or options.scope in ("init", "once", "none")):
+        parser.error("--exclude: expected drain, undrain, or set with every or with nodes")
     if options.action == "list":
         if options.scope is not None or options.now:
             parser.error("list: expected at most a UNIT, and no --now")
@@ -58,11 +64,13 @@ def main(argv: Sequence[str]) -> int:
     if options.action in ("drain", "undrain"):
         if options.unit is None or options.scope is not None or options.now:
             parser.error(f"{options.action}: expected a node or a set of nodes alone")
-        return _drain_nodes(root, options.unit, drained=options.action == "drain", dry_run=options.dry_run)
+        return _drain_nodes(
+            root, options.unit, options.exclude, drained=options.action == "drain", dry_run=options.dry_run
+        )
     if options.unit is None or (options.action == "set") == (options.scope is None):
         parser.error(f"{options.action}: expected UNIT{' and its scope' if options.action == 'set' else ' alone'}")
     name = services.check_unit(options.unit)
-    scope = _scope(root, options.scope) if options.action == "set" else None
+    scope = _scope(root, options.scope, options.exclude) if options.action == "set" else None
     if options.dry_run:
         _print_difference(root, name, scope, now=options.now)
         return 0
@@ -77,9 +85,9 @@ def main(argv: Sequence[str]) -> int:
     return 0
 
 
-def _drain_nodes(root: Path, text: str, *, drained: bool, dry_run: bool) -> int:
-    """Take the nodes of the set ``text`` out of the pools of the CVIP, or put them back."""
-    numbers = node_sets.find_nodes(configuration.load_cluster(root), text)
+def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: bool, dry_run: bool) -> int:
+    """Take the nodes of the set ``text``, less ``excluded``, out of the pools of the CVIP, or put them back."""
+    numbers = node_sets.choose_nodes(configuration.load_cluster(root), [text], excluded, [])
     if dry_run:
         before = port_weights.read_cvip_settings(root)
         after = before.with_drained(numbers, drained=drained)
@@ -94,15 +102,21 @@ def _drain_nodes(root: Path, text: str, *, drained: bool, dry_run: bool) -> int:
     return 0
 
 
-def _scope(root: Path, text: str) -> str:
-    """Return ``text``, a word or a set of nodes, as the policy has it; Error when it is neither."""
-    if text in services.WORDS or ":" in text or not configuration.cluster_exists(root):
+def _scope(root: Path, text: str, excluded: Sequence[str]) -> str:
+    """Return ``text``, a word or a set of nodes, less ``excluded``, as the policy has it; Error when it is neither."""
+    if not excluded and (text in services.WORDS or ":" in text or not configuration.cluster_exists(root)):
         return services.check_scope(text)
+    cluster = configuration.load_cluster(root)
     try:
-        numbers = node_sets.find_nodes(configuration.load_cluster(root), text)
+        numbers = (
+            [node.number for node in cluster.nodes]
+            if text == "every"
+            else node_sets.find_nodes(cluster, text.replace(":", ","))
+        )
     except Error as problem:
         words = ", ".join(services.WORDS)
         raise Error(f"scope '{text}': expected {words} or nodes: {problem.message}", hint=problem.hint) from None
+    numbers = node_sets.choose_nodes(cluster, [], excluded, numbers)
     if not numbers:
         raise Error(f"scope '{text}': no node is in it", hint="none: the unit runs nowhere")
     return ":".join(map(str, numbers))

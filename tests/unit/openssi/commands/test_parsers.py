@@ -80,6 +80,8 @@ def test_verbose_prints_the_commands(monkeypatch: pytest.MonkeyPatch) -> None:
         (clusternode_getstate, ["earth"], {"number": 2, "state": "UP"}),
         (fastnode, [], {"number": 2}),
         (loads, [], [{"number": 1, "load": 150, "tasks": 9}, {"number": 2, "load": 10, "tasks": 9}]),
+        (loads, ["-n", "1-2", "-x", "sun"], [{"number": 2, "load": 10, "tasks": 9}]),
+        (loads, ["-x", "2"], [{"number": 1, "load": 150, "tasks": 9}]),
         (loads, ["-n", "earth"], [{"number": 2, "load": 10, "tasks": 9}]),
         (where_pid, ["1"], {"pid": 1, "number": 1}),
         (ssi_addnode, ["--waiting"], []),

@@ -6,11 +6,12 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.commands import invoke
+from support.commands import invoke, run_command
 
 from openssi.cluster import parallel_commands, remote_commands
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_service
+from openssi.cvip import port_weights
 
 
 @pytest.fixture
@@ -67,3 +68,17 @@ def test_without_now_a_running_unit_that_moves_is_named(
     assert invoke(monkeypatch, ssi_service, "set", unit, scope) == 0
     assert calls == []
     assert ("warning: mariadb.service runs on node 1 until" in capsys.readouterr().out) is warned
+
+
+@pytest.mark.parametrize("scope", ["every", "1-2", "1:2", "@all"])
+def test_nodes_are_left_out_of_a_scope(calls: list[str], monkeypatch: pytest.MonkeyPatch, scope: str) -> None:
+    assert invoke(monkeypatch, ssi_service, "set", "mariadb", scope, "-x", "sun", "--now") == 0
+    assert calls == ["1 stop", "2 start"]
+
+
+def test_nodes_are_left_out_of_draining_and_of_no_word_for_one_node(
+    cluster_tree: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert invoke(monkeypatch, ssi_service, "drain", "@all", "-x", "1") == 0
+    assert list(port_weights.read_cvip_settings(cluster_tree).drained) == [2]
+    assert run_command("ssi-service", ["set", "cron", "once", "-x", "1"], monkeypatch) == 2
