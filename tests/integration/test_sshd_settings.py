@@ -58,7 +58,10 @@ def test_hardening_that_keeps_the_nodes_out_is_named(
     assert [problem.text for problem in problems] == texts
 
 
-@pytest.mark.parametrize(("value", "methods"), [("no", "hostbased"), ("prohibit-password", "any")])
+@pytest.mark.parametrize(
+    ("value", "methods"),
+    [("no", "hostbased"), ('"no"', "hostbased"), ("forced-commands-only", "hostbased"), ("prohibit-password", "any")],
+)
 def test_where_root_may_not_log_in_the_nodes_alone_are_let_in(
     tmp_path: Path, key: Path, value: str, methods: str
 ) -> None:
@@ -69,4 +72,6 @@ def test_where_root_may_not_log_in_the_nodes_alone_are_let_in(
     planned = obstacles.planned_sshd_config(tmp_path, first_node_plan.sshd_text(tmp_path, "10.0.0.0/24"))
     settings = health.sshd_settings("10.0.0.2", planned).splitlines()
     assert {"permitrootlogin without-password", f"authenticationmethods {methods}"} <= set(settings)
-    assert "permitrootlogin " + value.replace("prohibit", "without") in health.sshd_settings("192.0.2.1", planned)
+    assert "permitrootlogin " + value.strip('"').replace("prohibit", "without") in health.sshd_settings(
+        "192.0.2.1", planned
+    )

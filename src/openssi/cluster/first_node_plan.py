@@ -279,7 +279,7 @@ def _nfs_text(service: str) -> str:
 def sshd_text(root: Path, network: str) -> str:
     """Return the sshd_config(5) by which the machines on ``network`` are trusted as far as shosts.equiv lists them.
 
-    If the administrator of the tree ``root`` lets root log in from nowhere, the nodes alone are let in.
+    If the administrator of the tree ``root`` gives root a shell from nowhere, the nodes alone are let in.
     """
     root_login = "  PermitRootLogin prohibit-password\n"
     if _refuses_root(root):
@@ -300,11 +300,11 @@ def sshd_text(root: Path, network: str) -> str:
 
 
 def _refuses_root(root: Path) -> bool:
-    """Return True if the sshd_config(5) of the tree ``root`` has ``PermitRootLogin no`` for all machines."""
+    """Return True if the sshd_config(5) of the tree ``root`` gives root no shell: PermitRootLogin no or forced-commands-only."""
     for path in (*sorted((root / "etc/ssh/sshd_config.d").glob("*.conf")), root / "etc/ssh/sshd_config"):
         for_all = re.split(r"(?mi)^\s*Match\s", derived_files.read_text_or_empty(path))[0]
         if setting := re.search(r"(?mi)^\s*PermitRootLogin[ \t=]+(\S+)", for_all):
-            return setting[1].lower() == "no"  # the first one counts
+            return setting[1].lower().strip('"') in ("no", "forced-commands-only")  # the first one counts
     return False
 
 
