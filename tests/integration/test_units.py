@@ -77,13 +77,32 @@ def test_the_daemon_of_the_cvip_is_left_out_only_where_the_settings_name_none(tm
     assert _run_beside_systemd("started_once.sh", tmp_path, *names).split() == [b"active", b"inactive", b"active"]
 
 
-def _daemons() -> list[Path]:
-    directories = [_UNITS, ROOT / "cvip/systemd", ROOT / "loadlevel", ROOT / "netboot/systemd"]
+# Units that end by themselves have no sandbox: they take input from root alone, and each sandbox costs a boot seconds.
+_WITHOUT_LIMITS = {
+    "openssi-settled.service": "it runs the administrator's hooks, and mkinitrd",
+    "openssi-follow-root.service": "a takeover waits for it: it must never be killed",
+}
+
+
+def _list_units(*, oneshot: bool) -> list[Path]:
+    directories = [
+        _UNITS,
+        ROOT / "cvip/systemd",
+        ROOT / "loadlevel",
+        ROOT / "netboot/systemd",
+        ROOT / "failover/system/usr/lib/systemd/system",
+    ]
     units = [unit for directory in directories for unit in directory.glob("*.service")]
-    return sorted(unit for unit in units if "Type=oneshot" not in unit.read_text())
+    return sorted(unit for unit in units if ("Type=oneshot" in unit.read_text()) == oneshot)
 
 
-@pytest.mark.parametrize("unit", _daemons(), ids=lambda unit: unit.name)
+@pytest.mark.parametrize("unit", _list_units(oneshot=True), ids=lambda unit: unit.name)
+def test_a_unit_that_ends_has_limits_or_a_reason(unit: Path) -> None:
+    names = {line.partition("=")[0] for line in unit.read_text().splitlines()}
+    assert ({"MemoryMax", "TasksMax"} <= names) != (unit.name in _WITHOUT_LIMITS)
+
+
+@pytest.mark.parametrize("unit", _list_units(oneshot=False), ids=lambda unit: unit.name)
 def test_a_daemon_has_limits_and_a_sandbox(unit: Path) -> None:
     needs("systemd-analyze")
     names = {line.partition("=")[0] for line in unit.read_text().splitlines()}
