@@ -13,6 +13,8 @@ import re
 import signal
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +23,7 @@ from openssi.core.errors import Error
 
 PROGRAM = Path(__file__).resolve().parents[3] / "node/usr/lib/openssi/membership"
 _TICKS = os.sysconf("SC_CLK_TCK")
+_LOOPS = 6  # the load of the machine while losses are detected
 _VARIABLE = re.compile(r"\$(?:\{(\w+)[^}]*\}|(\w+))")
 
 
@@ -143,22 +146,24 @@ def measure_room(room: AgentRoom, count: int) -> dict[str, float]:
     figures = {"all alive s": time.time() - start_time}
     figures |= _idle(room, count)
     killed: set[int] = set()
-    ones = []
-    for number in (count, count - 1, count - 2):
-        ones.append(_loss(room, {number}, killed))
-    figures["one killed, slowest of three s"] = max(ones)
-    figures["ten killed at once, slowest s"] = _loss(room, set(range(count - 12, count - 2)), killed)
-    since = time.time()
-    room.start(count)
-    figures["killed and back s"] = room.wait("member-join", {count}, since, 60)
-    since = time.time()
-    _load(60)
+    loaded_time = time.time()
+    with _load():
+        ones = [_loss(room, {number}, killed) for number in (count, count - 1, count - 2)]
+        figures["one killed, slowest of three s"] = max(ones)
+        figures["ten killed at once, slowest s"] = _loss(room, set(range(count - 12, count - 2)), killed)
+        back_time = time.time()
+        room.start(count)
+        figures["killed and back s"] = room.wait("member-join", {count}, back_time, 60)
+        time.sleep(60)
     time.sleep(15)  # suspicions from the load are reported by then
-    downs = [number for when, event, number in room.seen() if event == "member-failed"]
-    figures["false downs under load"] = len(
-        [number for when, event, number in room.seen() if event == "member-failed" and when >= since]
-    )
-    figures["false downs in all"] = len([number for number in downs if number not in killed])
+    false_times = [
+        when
+        for when, event, number in room.seen()
+        if event == "member-failed"
+        and (number not in killed or when < loaded_time or (number == count and when >= back_time))
+    ]
+    figures["false downs under load"] = sum(when >= loaded_time for when in false_times)
+    figures["false downs in all"] = len(false_times)
     return figures
 
 
@@ -183,12 +188,15 @@ def _loss(room: AgentRoom, numbers: set[int], killed: set[int]) -> float:
     return room.wait("member-failed", numbers, since, 90)
 
 
-def _load(seconds: float) -> None:
-    """Run two busy processes for each processor."""
-    program = f"import time; end = time.monotonic() + {seconds}\nwhile time.monotonic() < end: pass"
-    loops = [run.start_program([sys.executable, "-c", program]) for _ in range(2 * (os.cpu_count() or 1))]
-    for loop in loops:
-        loop.wait()
+@contextmanager
+def _load() -> Iterator[None]:
+    """Run six busy processes during the block."""
+    loops = [run.start_program([sys.executable, "-c", "while True: pass"]) for _ in range(_LOOPS)]
+    try:
+        yield
+    finally:
+        for loop in loops:
+            run.stop_program(loop)
 
 
 def main(argv: list[str]) -> int:
