@@ -1,4 +1,7 @@
-"""A user who floods the daemons of his node with all that he can send, and with processes and open files: flood.py SECONDS."""
+"""A user who floods the daemons of his node with all that he can send, and with processes and open files: flood.py SECONDS.
+
+Prints each port that took a connection or a datagram for an agent, and each directory of the node's state that took a file.
+"""
 
 from __future__ import annotations
 
@@ -8,34 +11,52 @@ import socket
 import sys
 import time
 from contextlib import suppress
+from functools import cache
+from pathlib import Path
 
-STREAMS = [("127.0.0.1", 7373), ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.254", 2049)]
+STREAMS = [("127.0.0.1", 7373), ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.254", 2049), ("10.0.0.1", 338)]
 DISCOVER = bytes([1, 1, 6, 0, 0, 0, 0, 0, 0, 0, 0x80, 0]) + bytes(224) + bytes([99, 130, 83, 99, 53, 1, 1, 255])
 DATAGRAMS = [("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.255", 799), ("10.0.0.1", 799), ("10.0.0.255", 67)]
+
+
+@cache
+def report(place: object) -> None:
+    """Print ``place`` once."""
+    print(place, flush=True)
 
 
 def main(seconds: float) -> None:
     """Flood until the time is over; each connection and file stays open, as long as there may be more."""
     resource.setrlimit(resource.RLIMIT_NPROC, (200, 200))
+    directories = [Path("/run"), *Path("/run/ssi").glob("**/")]
     end = time.monotonic() + seconds
     for _ in range(4):
         os.fork()
     sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
     kept: list[object] = []
-    while time.monotonic() < end:
+    rounds = 0
+    while not rounds or time.monotonic() < end:
+        rounds += 1
+        for directory in directories:
+            with suppress(OSError):
+                (directory / f"flood-{os.getpid()}-{rounds}").write_bytes(bytes(4096))
+                report(directory)
         with suppress(OSError):
             kept.append(open("/dev/null", "rb"))  # noqa: PTH123, SIM115
         for place in STREAMS:
             with suppress(OSError):
                 stream = socket.create_connection(place, timeout=0.1)
                 kept.append(stream)
+                report(place)
                 stream.send(
                     b"\xdf\x00\x00\x00\x7f" * 1000
                 )  # the head of a map that is said to have two thousand million keys
         for place in DATAGRAMS:
             with suppress(OSError):
                 sender.sendto(DISCOVER if place[1] == 67 else os.urandom(1200), place)
+                if place[1] == 7946:
+                    report(place)
         with suppress(OSError):
             if os.fork() == 0:
                 time.sleep(1)
