@@ -102,7 +102,12 @@ def test_the_init_node_is_refused_while_others_need_it(
 def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
     machines.use_failover()
     machines.off = {4}
-    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: machines.events.append("end") or [])
+
+    def end_takeovers(_: object) -> list[str]:
+        machines.events.append("end")
+        return []
+
+    monkeypatch.setattr(failover_engine, "end_takeovers", end_takeovers)
     assert invoke(monkeypatch, ssi_shutdown, "-r", "-x", "4") == 0
     assert machines.events == ["end", "reboot 2", "reboot 3", "reboot 1"]
 
