@@ -313,7 +313,7 @@ def test_another_node_takes_over_with_all_services_and_the_old_one_comes_back(
 
 def test_the_whole_cluster_is_switched_off_and_on(members: Members) -> None:
     members.needs("on")
-    members.shut_down("ssi-shutdown -h -t 1500", on=members.server(NUMBERS))
+    members.shut_down("ssi-shutdown -h -t 1500", on=3)
     members.start_members()
     members.reached.add("started")
 

@@ -81,10 +81,11 @@ def main(argv: Sequence[str]) -> int:
             raise Error("no node is chosen", hint="cluster -v")
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
-    if configuration.this_node_number(root) != first and not options.dry_run:
-        # this node is among those that go
-        return run.run_interactive([remote_commands.ONNODE, str(first), "ssi-shutdown", *argv])
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
+    if configuration.this_node_number(root) != first and not options.dry_run:
+        # The connection ends with this node, and would take along a command that has the init node still to do.
+        apart = ["systemd-run", "--collect", "--unit", "ssi-shutdown"] if [first] in steps else []
+        return run.run_interactive([remote_commands.ONNODE, str(first), *apart, "ssi-shutdown", *argv])
     verb = "poweroff" if options.halt else "reboot"
     if first in targets and [first] not in steps:
         print(f"node {first} stays up: it has the root of the nodes that do")

@@ -146,3 +146,18 @@ def test_no_member_is_rebooted_while_another_is_missing_or_failover_is_about_to_
     assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
     assert "needs a restart of the whole cluster" in capsys.readouterr().err
     assert machines.events == []
+
+
+@pytest.mark.parametrize(("line", "program"), [("-h", "systemd-run"), ("-h -n 3", "ssi-shutdown")])
+def test_the_end_of_the_cluster_does_not_depend_on_the_node_where_it_is_typed(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, line: str, program: str
+) -> None:
+    (machines.root / "run/ssi/nodenum").write_text("2\n")
+
+    def run_interactive(argv: list[str]) -> int:
+        machines.events += argv[1:3]
+        return 0
+
+    monkeypatch.setattr("openssi.core.run.run_interactive", run_interactive)
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 0
+    assert machines.events == ["1", program]
