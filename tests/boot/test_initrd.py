@@ -214,14 +214,16 @@ def test_late_dhcp_and_a_refused_root_are_reported_and_tried_again(
 def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins(
     server: nfs_server.Server, make: Make, boot: Boot, tmp_path: Path
 ) -> None:
-    early, late = tmp_path / "early.cpio", tmp_path / "late.cpio"
+    early, late, plain = tmp_path / "early.cpio", tmp_path / "late.cpio", tmp_path / "plain.cpio"
     early.write_bytes(
         cpio.pack_cpio(cpio.add_directories([cpio.file_entry("kernel/x86/microcode/README", b"early\n")]), 0)
     )
     drivers = cpio.file_entry("lib/openssi/drivers", b"from the overlay\n")
-    late.write_bytes(codecs.compress_archive(cpio.pack_cpio(cpio.add_directories([drivers]), 0), "gzip"))
+    packed = codecs.compress_archive(cpio.pack_cpio(cpio.add_directories([drivers]), 0), "gzip")
+    late.write_bytes(packed + bytes((1 - len(packed)) % 4))  # it ends where the kernel reads no uncompressed archive
+    plain.write_bytes(cpio.pack_cpio([cpio.file_entry("plain", b"uncompressed\n")], 0))
     listed = ("softdog", "netconsole", "bonding max_bonds=2", "?nosuch")
-    image = make("e1000", *listed, microcode=(early,), overlays=(late,))
+    image = make("e1000", *listed, microcode=(early,), overlays=(late, plain))
     routes = "ssi.route=10.77.0.0/16,10.10.0.9 ssi.route=10.78.0.0/24,0.0.0.0"
     node = boot(image, f"{BOOTIF} ssi.rescue ssi.mtu=4000 {routes}", *_card(server, "e1000"))
     node.wait("ssi.rescue: the interconnect is up, nothing is mounted", TIMEOUT, fail=FAILS)
@@ -230,6 +232,7 @@ def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins
     assert "10.10.0." in node.command("ip addr show eth0")[1]
     assert node.command(f"ping -c 1 -W 20 {nfs_server.ADDRESS} >/dev/null")[0] == 0
     assert node.command("cat /lib/openssi/drivers")[1].strip() == "from the overlay"
+    assert node.command("cat /plain")[1].strip() == "uncompressed"
     # Listed modules are loaded, with their options; the kernel loads others by itself.
     assert node.command("ls -d /sys/module/softdog /sys/module/netconsole /sys/class/net/bond1")[0] == 0
     assert node.command("ip link add link eth0 name eth0.5 type vlan id 5; ls -d /sys/module/8021q")[0] == 0

@@ -159,7 +159,7 @@ def _base(inputs: InitrdInputs, modules: dict[str, Path], information: ModinfoCa
 
 def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
     """Return the bytes of the image; unchanged parts are taken compressed from the cache."""
-    overlays = [path.read_bytes() for path in inputs.overlays]
+    overlays = [_read_overlay(path) for path in inputs.overlays]
     if inputs.codec == "lz4" and any(not overlay.startswith(codecs.MAGICS["lz4"]) for overlay in overlays):
         raise Error(
             "compression 'lz4' with an overlay after it: the kernel reads an lz4 stream to the end of the image",
@@ -171,7 +171,25 @@ def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
             raise Error(f"{path}: microcode: expected an uncompressed cpio archive")
     plain = cpio.list_records(content.plain, content.date) if content.plain else []
     packed = [_compressed(inputs, cpio.pack_cpio(part, content.date)) for part in _parts(inputs.codec, content.packed)]
-    return b"".join([*early, *plain, *packed, *overlays])
+    pieces = [*(archive + bytes(-len(archive) % cpio.ALIGNMENT) for archive in early), *plain, *packed]
+    for overlay in overlays:
+        if not overlay.startswith(codecs.MAGICS["lz4"]):  # zeros would end the lz4 stream before it
+            pieces.append(bytes(-sum(map(len, pieces)) % cpio.ALIGNMENT))
+        pieces.append(overlay)
+    return b"".join(pieces)
+
+
+def _read_overlay(path: Path) -> bytes:
+    """Return the bytes of an overlay; raises Error unless the kernel can unpack all of it."""
+    overlay = path.read_bytes()
+    hint = "an overlay is an archive of cpio --format=newc, compressed or not: make it again, or remove it"
+    try:
+        segments = list(codecs.read_segments(overlay, str(path)))
+    except Error as problem:
+        raise Error(problem.message, hint=hint) from None
+    if not segments:
+        raise Error(f"{path}: empty", hint=hint)
+    return overlay
 
 
 def _parts(codec: str, entries: Sequence[cpio.CpioEntry]) -> list[list[cpio.CpioEntry]]:

@@ -114,6 +114,11 @@ def read_segments(image: bytes, where: str) -> Iterator[Segment]:
             hint = "the image is damaged: make it again" if at else BOOT_IMAGE_HINT
             raise Error(f"{where}: expected a cpio archive or a known compression at byte {at}", hint=hint)
         if codec == "none":
+            if at % cpio.ALIGNMENT:
+                raise Error(
+                    f"{where}: an uncompressed archive at byte {at}: the kernel expects a multiple of {cpio.ALIGNMENT}",
+                    hint="put zeros before it, or compress it",
+                )
             entries, end = cpio.unpack_cpio(image, where, at)
         else:
             plain, end = decompress_segment(image, at, codec, where)

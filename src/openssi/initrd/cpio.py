@@ -10,6 +10,7 @@ from typing import NamedTuple
 from openssi.core.errors import Error
 
 MAGIC = b"070701"
+ALIGNMENT = 4  # of an uncompressed archive in an image: elsewhere the kernel stops unpacking (init/initramfs.c)
 _HEADER = 110
 _TRAILER = "TRAILER!!!"
 

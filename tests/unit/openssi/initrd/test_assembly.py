@@ -9,7 +9,7 @@ import zstandard
 from support.module_files import elf
 
 from openssi.core.errors import Error
-from openssi.initrd import assembly, drivers
+from openssi.initrd import assembly, codecs, cpio, drivers
 from openssi.kernel.modules import Modules
 
 MODULES = {
@@ -36,10 +36,26 @@ def kernel(tmp_path: Path) -> Modules:
     return Modules(directory)
 
 
-def _plan(text: str, kernel: Modules, root: Path) -> assembly.InitrdContent:
+def _inputs(text: str, kernel: Modules, root: Path) -> assembly.InitrdInputs:
     chosen = drivers.choose_drivers(drivers.parse_driver_list(text, "modules"), kernel)
-    inputs = assembly.InitrdInputs(kernel, chosen, busybox=root / "initrd/init", parts=root / "initrd")
-    return assembly.plan_initrd(inputs)
+    return assembly.InitrdInputs(kernel, chosen, busybox=root / "initrd/init", parts=root / "initrd")
+
+
+def _plan(text: str, kernel: Modules, root: Path) -> assembly.InitrdContent:
+    return assembly.plan_initrd(_inputs(text, kernel, root))
+
+
+@pytest.mark.parametrize("zeros", range(4))
+def test_an_uncompressed_overlay_begins_where_the_kernel_reads_it(
+    zeros: int, kernel: Modules, root: Path, tmp_path: Path
+) -> None:
+    archive = cpio.pack_cpio([cpio.file_entry("motd", b"hello")], 0)
+    (tmp_path / "first").write_bytes(codecs.compress_archive(archive, "gzip") + bytes(zeros))
+    (tmp_path / "second").write_bytes(archive)
+    inputs = _inputs("tg3", kernel, root)._replace(overlays=(tmp_path / "first", tmp_path / "second"))
+    image = assembly.pack_initrd(inputs, assembly.plan_initrd(inputs))
+    assert image.endswith(archive)
+    assert (len(image) - len(archive)) % 4 == 0
 
 
 def test_a_module_in_zstd_is_unpacked(kernel: Modules, root: Path) -> None:

@@ -47,6 +47,13 @@ def test_archives_one_after_the_other_are_all_read() -> None:
         assert names == ["one", "two", "one"]
 
 
+def test_an_uncompressed_archive_is_read_only_where_the_kernel_reads_it() -> None:
+    archive = cpio.pack_cpio(ENTRIES, 7)
+    assert len(list(codecs.read_segments(bytes(4) + archive, "x"))) == 1
+    with pytest.raises(Error, match="at byte 3: the kernel expects a multiple of 4"):
+        list(codecs.read_segments(bytes(3) + archive, "x"))
+
+
 def test_an_unknown_compression_is_refused() -> None:
     with pytest.raises(Error, match="expected one of zstd"):
         codecs.compress_archive(b"", "rar")

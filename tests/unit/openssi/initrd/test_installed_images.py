@@ -141,6 +141,9 @@ BROKEN: dict[str, tuple[Callable[[Path], object], str]] = {
     "kernel": (lambda top: write(top / f"boot/config-{VERSION}", "\nCONFIG_RD_XZ=y\n# CONFIG_RD_ZSTD is not set\n"), "the kernel reads no image in zstd"),
     "machine": (lambda top: write(top / f"boot/config-{VERSION}", '#\nCONFIG_CC_VERSION_TEXT="vax-linux-gnu-gcc-14"\nCONFIG_RD_ZSTD=y\n'), "a kernel for vax, and this machine is"),
     "lz4": (lambda top: configure_overlay(top, "compress = 'lz4'\n"), "the kernel reads an lz4 stream to the end of the image"),
+    "no archive": (lambda top: write(top / "etc/mkinitrd/overlays.d/README", "Put archives here.\n"), "overlays.d/README: expected a cpio archive or a known compression at byte 0 (an overlay is"),
+    "cut off": (lambda top: write(top / "etc/mkinitrd/overlays.d/x", cpio.pack_cpio([cpio.file_entry("x", b"x" * 99)], 0)[:150]), "overlays.d/x: the cpio archive ends early"),
+    "empty": (lambda top: write(top / "etc/mkinitrd/overlays.d/x", ""), "overlays.d/x: empty"),
     "overlay": (lambda top: write(top / "etc/mkinitrd/mkinitrd.conf", "overlays = ['x']\n"), "etc/mkinitrd/x: no such file"),
 }  # fmt: skip
 
