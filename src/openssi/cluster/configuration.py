@@ -34,6 +34,7 @@ OWN_DIRECTORIES = ("var/lib/systemd", "var/lib/nfs", "var/lib/serf", "var/lib/ch
 # The other nodes have one each, mounted by openssi-generator; the init node's is the root's.
 TEMPORARY = "var/tmp"
 _HOSTS = "etc/hosts"
+_MTUS = range(68, 65536)  # RFC 2132, 5.1
 # Kernel arguments go into TOML, boot menus and shell lines unquoted: no character that is special in any of them.
 _ARGUMENTS = re.compile(r"[A-Za-z0-9_.,:=/@+ -]*")
 
@@ -49,6 +50,7 @@ class ClusterSettings:
     cvip: str | None = None
     interface: str = ""  # the init node's card on the interconnect
     kernel_arguments: str = ""  # for every node's kernel, such as console=ttyS0,115200
+    mtu: int | None = None  # of the interconnect; without it each node has that of its driver
 
     def __post_init__(self) -> None:
         """Raise ValueError for values that are invalid or do not fit together."""
@@ -62,6 +64,8 @@ class ClusterSettings:
         if self.interface:
             parse_interface(self.interface)
         check_kernel_arguments(self.kernel_arguments)
+        if self.mtu is not None and self.mtu not in _MTUS:
+            raise ValueError(f"mtu {self.mtu}: expected {_MTUS[0]} to {_MTUS[-1]} bytes")
 
     @property
     def text(self) -> str:
@@ -80,6 +84,8 @@ class ClusterSettings:
             lines.append(f'interface = "{self.interface}"  # of the init node')
         if self.kernel_arguments:
             lines.append(f'kernel-arguments = "{self.kernel_arguments}"')
+        if self.mtu:
+            lines.append(f"mtu = {self.mtu}  # of the interconnect; nodes set it when they boot")
         return "\n".join(lines) + "\n"
 
 

@@ -189,6 +189,7 @@ def boot_network(cluster: Cluster) -> Network:
         first=settings.pool[0],
         last=settings.pool[1],
         arguments=settings.kernel_arguments,
+        mtu=settings.mtu,
     )
 
 

@@ -15,6 +15,7 @@ from openssi.cluster.changes import Change, CommandChange, CopyChange, Directory
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.cluster.journal import Journal
+from openssi.core.addresses import ETHERNET_MTU
 from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
 from openssi.netboot import dhcp
@@ -92,6 +93,7 @@ def settings_from_answers(answers: CheckedAnswers) -> ClusterSettings:
         cvip=answers.cvip,
         interface=answers.nic.name,
         kernel_arguments=answers.kernel_arguments,
+        mtu=None if answers.nic.mtu == ETHERNET_MTU else answers.nic.mtu,
     )
 
 

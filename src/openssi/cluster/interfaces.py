@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv4Network
 
-from openssi.core.addresses import parse_mac
+from openssi.core.addresses import ETHERNET_MTU, parse_mac
 from openssi.core.network_links import NetworkLink, list_links
 
 
@@ -18,6 +18,7 @@ class Interface:
     mac: str
     address: IPv4Interface
     dynamic: bool = False
+    mtu: int = ETHERNET_MTU
 
     @property
     def network(self) -> IPv4Network:
@@ -49,7 +50,7 @@ def _cards(link: NetworkLink) -> Iterator[Interface]:
             mac = parse_mac(link.mac)
         except ValueError:
             return
-        yield Interface(link.name, mac, entry.interface, entry.dynamic)
+        yield Interface(link.name, mac, entry.interface, entry.dynamic, link.mtu)
 
 
 def find_card_on(network: IPv4Network) -> Interface | None:

@@ -7,6 +7,7 @@ from ipaddress import AddressValueError, IPv4Address
 
 from openssi.core.errors import Error
 
+ETHERNET_MTU = 1500  # RFC 894
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 # Linux takes more (dev_valid_name), but ifupdown, dnsmasq and a boot menu's line do not.
 _INTERFACE = re.compile(r"[A-Za-z0-9_.:@-]{1,15}")

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Address
 
 from openssi.core import run
+from openssi.core.addresses import ETHERNET_MTU
 from openssi.core.errors import Error
 
 
@@ -29,6 +30,7 @@ class NetworkLink:
     addresses: tuple[LinkAddress, ...]
     ipv6_addresses: tuple[IPv6Address, ...] = ()
     connected: bool = True
+    mtu: int = ETHERNET_MTU
 
 
 def parse_links(listing: bytes) -> list[NetworkLink]:
@@ -52,6 +54,7 @@ def parse_links(listing: bytes) -> list[NetworkLink]:
                     IPv6Address(entry["local"]) for entry in link.get("addr_info", []) if entry.get("family") == "inet6"
                 ),
                 "LOWER_UP" in link.get("flags", []),
+                int(link.get("mtu", ETHERNET_MTU)),
             )
             for link in json.loads(listing or b"[]")
             if link  # with a selection, ip prints {} for each other link

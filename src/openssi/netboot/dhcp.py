@@ -75,6 +75,7 @@ def dnsmasq_config(
         # The interconnect is isolated: no router and no name server.
         "dhcp-option=3",
         "dhcp-option=6",
+        *([f"dhcp-option=26,{boot_network.mtu}"] if boot_network.mtu else []),
         "",
         "enable-tftp",
         f"tftp-root={places.tree}",

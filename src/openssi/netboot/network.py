@@ -38,7 +38,8 @@ class Network:
     """The interconnect: this boot server's interface and address, and the addresses leased to machines that are not nodes.
 
     ``service`` is the address of the shared root's server, which may move to another node. ``arguments`` are parameters
-    of every kernel (``console=ttyS0,115200``). With ``http``, loaders that can fetch kernels by HTTP.
+    of every kernel (``console=ttyS0,115200``). With ``http``, loaders that can fetch kernels by HTTP. Without
+    ``mtu`` each node has that of its driver.
     """
 
     interface: str
@@ -49,6 +50,7 @@ class Network:
     last: str
     arguments: str = ""
     http: bool = True
+    mtu: int | None = None
 
     def __post_init__(self) -> None:
         parse_interface(self.interface)
@@ -120,7 +122,9 @@ def _pool(card: ipaddress.IPv4Interface) -> tuple[ipaddress.IPv4Address, ipaddre
 
 
 def node_kernel_arguments(node: NetbootNode, boot_network: Network) -> str:
-    """Return the kernel parameters that identify the node to the initrd."""
+    """Return the kernel parameters that tell the initrd the node's identity and its interconnect."""
     parse_ipv4(node.ip)
     words = [f"ssi.node={node.number}", f"ssi.ip={node.ip}/{boot_network.prefix}", f"ssi.server={boot_network.service}"]
+    if boot_network.mtu:  # with ssi.ip= the initrd asks no DHCP
+        words.append(f"ssi.mtu={boot_network.mtu}")
     return " ".join(words)

@@ -33,6 +33,12 @@ _ANSWERS = st.builds(
 _GOOD = Answers(1, "eth1", "P", "", "galaxy", root_failover=False)
 
 
+@pytest.mark.parametrize(("mtu", "recorded"), [(1500, None), (9000, 9000), (1450, 1450)])
+def test_the_mtu_of_the_card_is_recorded_unless_it_is_the_usual_one(mtu: int, recorded: int | None) -> None:
+    complete = answers.check_answers(_GOOD, [dataclasses.replace(machine_tree.NIC, mtu=mtu)], {})
+    assert tomllib.loads(first_node_plan.settings_from_answers(complete).text).get("mtu") == recorded
+
+
 @given(_ANSWERS)
 def test_what_is_taken_fits_the_network(given_answers: Answers) -> None:
     try:

@@ -55,13 +55,21 @@ def test_settings_survive_writing_and_reading(tmp_path: Path) -> None:
         "192.168.1.9",
         "eth1",
         "console=ttyS0,115200 quiet",
+        9000,
     )
     (root / configuration.SETTINGS).write_text(settings.text)
     assert configuration.load_cluster(root).settings == settings
 
 
 @pytest.mark.parametrize(
-    "line", ['service-address = "10.1.0.254"', 'service-address = "10.0.0.255"', 'service-address = "x"', "extra = 1"]
+    "line",
+    [
+        'service-address = "10.1.0.254"',
+        'service-address = "10.0.0.255"',
+        'service-address = "x"',
+        "extra = 1",
+        "mtu = 9",
+    ],
 )
 def test_settings_that_do_not_fit_are_refused_with_the_file(tmp_path: Path, line: str) -> None:
     root = tree(tmp_path)

@@ -11,12 +11,13 @@ import pytest
 from support import machine_tree
 from support.commands import run_command
 
-from openssi.cluster import configuration, failover_settings, localboot, remote_commands
+from openssi.cluster import configuration, derived_files, failover_settings, localboot, remote_commands
 from openssi.cluster.cluster_view import observe_cluster
 from openssi.cluster.kernel_choice import read_default_entry
 from openssi.cluster.load_figures import Load
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_status
+from openssi.netboot import dhcp
 from openssi.netboot.kernel_images import find_kernel_images
 
 Run = Callable[[str], list[str]]
@@ -291,3 +292,14 @@ def test_a_node_is_not_rebooted_from_an_old_boot_device(cluster_tree: Path, devi
     view.loads[2] = Load(2, 0.0, 2, 2, 1000, 900, 60, "6.12.0-amd64", 50, 1000.0)
     line = f"node 2 runs Linux 6.12.0-amd64, chosen is {FIRST}: ssi-ksync, then ssi-shutdown --rolling -w 2"
     assert line in ssi_status.attention_lines(cluster_tree, view, [])
+
+
+def test_nodes_get_the_mtu_of_the_cluster_from_every_entry_and_from_dhcp(cluster_tree: Path, run: Run) -> None:
+    with (cluster_tree / configuration.SETTINGS).open("a") as settings:
+        settings.write("mtu = 9000\n")
+    run("ssi-ksync")
+    for entry in (f"pxelinux.cfg/{EARTH}", f"ipxe/{EARTH}.ipxe", f"grub/{EARTH}.cfg", f"ssi/{EARTH}"):
+        assert " ssi.mtu=9000" in (cluster_tree / "tftpboot" / entry).read_text()
+    cluster = configuration.load_cluster(cluster_tree)
+    assert " ssi.mtu=9000 " in localboot.grub_configuration(cluster, cluster.nodes[1], find_kernel_images(cluster_tree))
+    assert "\ndhcp-option=26,9000\n" in dhcp.dnsmasq_config(derived_files.boot_network(cluster))

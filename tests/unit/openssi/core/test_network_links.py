@@ -22,6 +22,12 @@ def _listing(mac: str = "52:54:00:00:00:01", **more: object) -> bytes:
     return json.dumps([{}, {"ifname": "eth1", "link_type": "ether", "address": mac, "addr_info": entries}]).encode()
 
 
+def test_a_card_has_the_mtu_of_its_link(monkeypatch: pytest.MonkeyPatch) -> None:
+    listing = _listing().replace(b'"ifname"', b'"mtu": 9000, "ifname"')
+    monkeypatch.setattr(run, "output", lambda *_, **__: listing)
+    assert [card.mtu for card in interfaces.list_interfaces()] == [9000]
+
+
 def test_a_link_has_its_addresses_of_both_families() -> None:
     (link,) = parse_links(_listing(dynamic=True))
     assert (link.name, link.kind, link.mac) == ("eth1", "ether", "52:54:00:00:00:01")
