@@ -16,7 +16,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from openssi.core import files
-from openssi.core.addresses import boot_entry_name, parse_mac
+from openssi.core.addresses import boot_entry_name, parse_macs
 from openssi.core.boot_record import FAT16_LBA, pack_boot_record
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, BootFile, host_architecture
@@ -49,6 +49,7 @@ _HOLDS = {
 class MediumIdentity:
     """A machine, for a medium that uses no DHCP: ``ip`` with its prefix, ``server`` the boot server's address.
 
+    ``mac`` may name several cards, separated by commas: the medium tries one after the other.
     ``number`` is 0 for a machine that is not a node yet; ``root`` is the address of the shared root's server.
     Its loaders use the serial line ``console`` beside the screen.
     """
@@ -61,7 +62,7 @@ class MediumIdentity:
     console: SerialConsole = FIRST_PORT
 
     def __post_init__(self) -> None:
-        parse_mac(self.mac)
+        parse_macs(self.mac)
         try:
             card, server = ipaddress.IPv4Interface(self.ip), ipaddress.IPv4Address(self.server)
         except ValueError as problem:
@@ -82,15 +83,15 @@ class MediumIdentity:
         return str(ipaddress.IPv4Interface(self.ip).netmask)
 
     @property
-    def entry(self) -> str:
-        """The name of the machine's boot entries on the server."""
-        return boot_entry_name(self.mac)
+    def entries(self) -> dict[str, str]:
+        """The name of the machine's boot entries on the server, by the MAC of each card."""
+        return {mac: boot_entry_name(mac) for mac in parse_macs(self.mac).split(",")}
 
     @property
     def arguments(self) -> str:
-        """The kernel parameters for a machine whose boot entry the server does not have."""
+        """The kernel parameters, but for the card, for a machine whose boot entry the server does not have."""
         node = [f"ssi.node={self.number}"] if self.number else []
-        return " ".join([*node, f"ssi.ip={self.ip}", f"ssi.server={self.root or self.server}", f"BOOTIF={self.entry}"])
+        return " ".join([*node, f"ssi.ip={self.ip}", f"ssi.server={self.root or self.server}"])
 
 
 def find_medium_parts(root: Path, platform: Architecture | None = None) -> dict[str, Path]:

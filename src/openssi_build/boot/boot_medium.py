@@ -56,19 +56,18 @@ class MediumRequest:
         ip = self.ip or f"{row.ip}/24"
         if ip.partition("/")[0] != row.ip:
             raise Error(f"boot medium: --ip {ip}: node {row.number} has {row.ip} in {self.table}")
-        first = row.mac.partition(",")[0]  # a medium has one card's address
         server = self.server or servers[0]
-        return media.MediumIdentity(first, ip, server, number=row.number, console=self.serial_console())
+        return media.MediumIdentity(row.mac, ip, server, number=row.number, console=self.serial_console())
 
 
 def make_boot_medium(project: Project, request: MediumRequest) -> list[Path]:
-    """Make the media that ``request`` describes in out/media/<hardware address>, print their paths and return them."""
+    """Make the media that ``request`` describes in out/media/<first MAC>, print their paths and return them."""
     identity = request.identity()
     choices = media.media_kinds([part.name for part in project.platform.media])
     if request.kind and request.kind not in choices:
         raise Error(f"boot medium: --kind {request.kind}: expected one of {', '.join(choices)}")
     loaders = netboot_images.fetch_loaders(project)
-    directory = project.out / "media" / identity.entry
+    directory = project.out / "media" / next(iter(identity.entries.values()))
     directory.mkdir(parents=True, exist_ok=True)
     kinds = (request.kind,) if request.kind else choices
     parts = media.find_medium_parts(loaders.tree, project.platform)

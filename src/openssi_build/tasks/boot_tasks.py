@@ -27,7 +27,7 @@ def netboot_images(project: Project) -> None:
 @task(
     help={
         "node": "number of a node in --table",
-        "mac": "the machine's hardware address, instead of a node",
+        "mac": "the machine's hardware address (several with commas), instead of a node",
         "ip": "its address with the prefix: 10.1.0.2/24; a node's prefix is 24 where it is not given",
         "server": "the boot server's address; by default that of the table's first init node",
         "table": "the cluster's /etc/clustertab",

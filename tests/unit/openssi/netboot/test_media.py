@@ -1,5 +1,6 @@
 """Boot media: who a machine is, and what the scripts on the medium say."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -21,9 +22,8 @@ def test_a_medium_with_an_identity_asks_no_dhcp() -> None:
 
 
 def test_a_machine_that_is_no_node_yet_gets_an_address_and_no_number() -> None:
-    assert MediumIdentity("52:54:00:00:00:07", "10.1.0.7/24", "10.1.0.1").arguments == (
-        "ssi.ip=10.1.0.7/24 ssi.server=10.1.0.1 BOOTIF=01-52-54-00-00-00-07"
-    )
+    script = media._scripts(MediumIdentity("52:54:00:00:00:07", "10.1.0.7/24", "10.1.0.1"))["boot.ipx"]
+    assert "\nset arguments ssi.ip=10.1.0.7/24 ssi.server=10.1.0.1 BOOTIF=01-52-54-00-00-00-07\n" in script
 
 
 def test_the_root_may_be_served_from_another_address_than_the_boot_files() -> None:
@@ -79,8 +79,19 @@ def test_a_node_is_what_its_table_says_and_no_other_address(tmp_path: Path) -> N
     assert MediumRequest(node=2, table=table, ip="10.1.0.2/16").identity().ip == "10.1.0.2/16"
     with pytest.raises(Error, match=r"--ip 10\.1\.0\.9/24: node 2 has 10\.1\.0\.2"):
         MediumRequest(node=2, table=table, ip="10.1.0.9/24").identity()
-    table.write_text(table.read_text().replace(":02 E", ":02,52:54:00:00:00:03 E"))
-    assert MediumRequest(node=2, table=table).identity() == NODE
+
+
+def test_the_medium_of_a_node_with_two_cards_tries_one_after_the_other(tmp_path: Path) -> None:
+    table = tmp_path / "clustertab"
+    table.write_text("1 10.1.0.1 52:54:00:00:00:01 P 1 -\n2 10.1.0.2 52:54:00:00:00:02,52:54:00:00:00:03 E 0 -\n")
+    script = media._scripts(MediumRequest(node=2, table=table).identity())["boot.ipx"]
+    first, _, second = script.partition("\nifclose\n:next1\n")  # the second card gets the same address
+    for lines, last, without_card in ((first, "02", "next1"), (second, "03", "again")):
+        assert f"/mac}} 52:54:00:00:00:{last} && goto found" in lines
+        assert f"is made for\ngoto {without_card}\n" in lines
+        assert f"/ipxe/01-52-54-00-00-00-{last}.ipxe" in lines
+        assert f" BOOTIF=01-52-54-00-00-00-{last}\n" in lines
+    assert sorted(re.findall(r"^:(\w+)$", script, re.MULTILINE)) == sorted(set(re.findall(r"goto (\w+)", script)))
 
 
 def test_every_medium_tries_again_by_itself() -> None:
