@@ -15,6 +15,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.netboot import dhcp, kernel_images, loaders, tftp_tree
 from openssi.netboot.kernel_images import KernelImage
+from openssi.netboot.serial_console import list_console_warnings
 from openssi.netboot.sync import TftpChanges, compare_tftp_tree, sync_tftp_tree
 from openssi.netboot.tftp_tree import TftpPlan
 
@@ -28,7 +29,7 @@ def sync_boot_server(
     """Update the tftp tree from the table, the kernels and the initrds; return the changes, or Error without a kernel.
 
     Nodes boot the kernels of ``settings``, by default those that are chosen; ``say`` gets a line for each
-    change of kernel. The caller holds the cluster lock.
+    change of kernel, and warnings about new entries. The caller holds the cluster lock.
     """
     images = kernel_images.find_kernel_images(cluster.root)
     settings = settings or kernel_choice.current_settings(cluster, images)
@@ -37,7 +38,11 @@ def sync_boot_server(
         say(line)
     changes = kernel_choice.settings_changes(cluster.root, settings)
     apply_changes(cluster.root, changes, Journal(cluster.root), lambda _: None)
-    return sync_tftp_tree(cluster.root / dhcp.TREE, plan)
+    tree_changes = sync_tftp_tree(cluster.root / dhcp.TREE, plan)
+    arguments = [cluster.settings.kernel_arguments, *(choice.arguments for _, choice in settings.tables())]
+    for line in list_console_warnings(" ".join(arguments)) if tree_changes.stale else ():
+        say(line)
+    return tree_changes
 
 
 def compare_boot_server(cluster: Cluster, settings: KernelSettings | None = None) -> TftpChanges:

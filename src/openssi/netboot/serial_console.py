@@ -8,6 +8,7 @@ from dataclasses import dataclass
 # Documentation/admin-guide/serial-console.rst: ttySn,speed, then parity, bits and flow control; without a speed 9600.
 # Loaders reach the four ports that the BIOS knows.
 _CONSOLE = re.compile(r"(?:^|\s)console=ttyS([0-3])(?:,(\d+)\S*)?(?=\s|$)")
+_OTHER_PORT = re.compile(r"(?:^|\s)console=(ttyS(?:[4-9]|\d\d+))\b")
 _SPEED = 9600
 
 
@@ -37,3 +38,11 @@ def find_serial_console(arguments: str) -> SerialConsole | None:
         return None
     port, speed = consoles[-1]
     return SerialConsole(int(port), int(speed or _SPEED))
+
+
+def list_console_warnings(arguments: str) -> list[str]:
+    """Return a line for each serial console in the kernel's ``arguments`` that loaders can't use."""
+    return [
+        f"warning: console={port}: boot loaders reach ttyS0 to ttyS3 only; this line is silent until the kernel starts"
+        for port in dict.fromkeys(_OTHER_PORT.findall(arguments))
+    ]

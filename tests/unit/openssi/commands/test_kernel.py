@@ -303,3 +303,10 @@ def test_nodes_get_the_mtu_of_the_cluster_from_every_entry_and_from_dhcp(cluster
     cluster = configuration.load_cluster(cluster_tree)
     assert " ssi.mtu=9000 " in localboot.grub_configuration(cluster, cluster.nodes[1], find_kernel_images(cluster_tree))
     assert "\ndhcp-option=26,9000\n" in dhcp.dnsmasq_config(derived_files.boot_network(cluster))
+
+
+@pytest.mark.parametrize(("port", "count"), [("ttyS3", 0), ("ttyS4", 1), ("ttyS10", 1)])
+def test_a_serial_console_that_loaders_do_not_reach_is_taken_with_a_warning(port: str, count: int, run: Run) -> None:
+    lines = run(f"ssi-kernel set --arguments console={port},115200")
+    assert sum(line.startswith(f"warning: console={port}: boot loaders reach ttyS0 to") for line in lines) == count
+    assert run("ssi-ksync --quiet") == []
