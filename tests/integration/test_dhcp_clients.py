@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 
@@ -41,6 +42,12 @@ def test_a_machine_is_offered_a_loader_that_it_can_start_or_the_reason_why_there
         lines = eventually(
             lambda: [text for text in [answers.read_text().splitlines()] if len(text) == len(OFFERS)],
             "an offer to each kind of machine", log=server.log,
+        )  # fmt: skip
+        # The program's transactions count from 1. An HTTP client never asks for the file: only the offer can be in the log.
+        foreign = {str(number) for number, name in enumerate(OFFERS.values(), 1) if name == dhcp.NO_LOADER}
+        eventually(
+            lambda: set(re.findall(rf"(\d+) (?:bootfile name|sent size).* {dhcp.NO_LOADER}", server.log.read_text())) == foreign,
+            "a line in the log for each machine without a loader", log=server.log,
         )  # fmt: skip
     finally:
         run.stop_program(process)  # with the servers of its group

@@ -68,6 +68,8 @@ def dnsmasq_config(
         "bind-dynamic",
         f"dhcp-range={boot_network.first},{boot_network.last},{boot_network.subnet.netmask},10m",
         "dhcp-authoritative",
+        # Only so the log has the boot file of an offer: a UEFI HTTP client without a loader never asks for that file.
+        "log-dhcp",
         # ROM, loader and initrd of one machine send different client ids: one lease for each card, not for each program.
         "dhcp-ignore-clid",
         f"dhcp-hostsdir={places.hosts}",

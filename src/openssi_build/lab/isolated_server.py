@@ -49,7 +49,7 @@ class BootServer:
         places = dhcp.DnsmasqPaths(self.tree, hosts, self.directory / "leases")
         dhcp.write_dhcp_hosts(hosts, nodes)
         text = dhcp.dnsmasq_config(self.on, places, bios=bios, ipxe=ipxe)
-        files.write_if_changed(self.directory / "dnsmasq.conf", text + "no-ping\nlog-dhcp\n")
+        files.write_if_changed(self.directory / "dnsmasq.conf", text + "no-ping\n")
 
     def command(self, argv: Sequence[str | os.PathLike[str]]) -> list[str | os.PathLike[str]]:
         """Return the command that runs ``argv`` (qemu with netdev_words()) beside the server, as root or as any user."""
