@@ -159,7 +159,7 @@ def _base(inputs: InitrdInputs, modules: dict[str, Path], information: ModinfoCa
 
 def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
     """Return the bytes of the image; unchanged parts are taken compressed from the cache."""
-    overlays = [_read_overlay(path) for path in inputs.overlays]
+    overlays = [_read_overlay(path, inputs.cache) for path in inputs.overlays]
     if inputs.codec == "lz4" and any(not overlay.startswith(codecs.MAGICS["lz4"]) for overlay in overlays):
         raise Error(
             "compression 'lz4' with an overlay after it: the kernel reads an lz4 stream to the end of the image",
@@ -179,9 +179,13 @@ def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
     return b"".join(pieces)
 
 
-def _read_overlay(path: Path) -> bytes:
+def _read_overlay(path: Path, cache: Path | None) -> bytes:
     """Return the bytes of an overlay; raises Error unless the kernel can unpack all of it."""
     overlay = path.read_bytes()
+    # Each ssi-status comes here, and the HA layer takes half a second to unpack.
+    checked = cache / f"{zlib.adler32(overlay):08x}{len(overlay):08x}-overlay" if cache else None
+    if checked and checked.exists():
+        return overlay
     hint = "an overlay is an archive of cpio --format=newc, compressed or not: make it again, or remove it"
     try:
         segments = list(codecs.read_segments(overlay, str(path)))
@@ -189,6 +193,8 @@ def _read_overlay(path: Path) -> bytes:
         raise Error(problem.message, hint=hint) from None
     if not segments:
         raise Error(f"{path}: empty", hint=hint)
+    if checked:
+        files.write_cache_file(checked, b"")
     return overlay
 
 

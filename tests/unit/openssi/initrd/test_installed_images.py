@@ -96,6 +96,13 @@ def test_a_changed_input_makes_the_image_out_of_date_until_it_is_made_again(
     assert name in files_of(image_path(top, VERSION).read_bytes())
 
 
+def test_an_overlay_is_unpacked_once(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    configure_overlay(top)
+    assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
+    monkeypatch.delattr(codecs, "read_segments")
+    assert list(list_image_problems(top)) == []
+
+
 def test_a_full_boot_is_named_as_the_reason(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     configure_overlay(top)
     monkeypatch.setattr("os.statvfs", lambda _: os.statvfs_result((1024, 1024, 9, 1, 1, 0, 0, 0, 0, 255)))
