@@ -25,6 +25,8 @@ _ROOTS = frozenset({"acpi*", "of", "pci"})
 _HYPERV = "pci_hyperv"
 _HYPERV_SETTINGS = "pci_hyperv_intf"
 _MICROSOFT = "pci:v00001414"
+# A CardBus card is a PCI device behind a PCMCIA controller: only the name of a driver says that it has no other cards.
+_CARDBUS = "_cb"
 _PHY_LIBRARY = "libphy"
 # By a module that drivers need: the directory or file with the drivers of the devices behind it, and the reason to include them.
 _BEHIND = {
@@ -42,7 +44,7 @@ def find_partners(kernel: Modules, names: Iterable[str], aliases: Aliases) -> It
     buses: dict[str, str] = {}
     needed: set[str] = set()
     for name in names:
-        buses.setdefault(_only_bus(aliases(name)), name)
+        buses.setdefault("pcmcia" if name.endswith(_CARDBUS) else _only_bus(aliases(name)), name)
         for driver in kernel.find_replacements(name, aliases(name)):
             yield driver, f"in place of {name}, by modprobe.d"
         only_microsoft = aliases(name) and all(alias.startswith(_MICROSOFT) for alias in aliases(name))

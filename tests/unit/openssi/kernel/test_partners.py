@@ -27,6 +27,7 @@ ALIASES = {
     "ssb/ssb": ["pcmcia:m2*", "pci:v000014E4d2*"],
     "net/ethernet/mana": ["pci:v00001414d000000BA*"],
     "net/ethernet/tulip": ["pci:v00001011d9*", "pci:v00001414d1*"],
+    "net/ethernet/xircom_cb": ["pci:v0000115Dd3*"],
     "pci/controller/pci-hyperv-intf": [],
     "pci/controller/pci-hyperv": ["vmbus:1df6*"],
     "pcmcia/yenta_socket": ["pci:v*d*sv*sd*bc06sc07i*"],
@@ -60,6 +61,7 @@ def kernel(tmp_path: Path) -> Modules:
         ("pci_hyperv_intf", {"pci_hyperv": "PCI on Hyper-V, for pci_hyperv_intf"}),
         ("ipmi_msghandler", {"ipmi_si": "interface to the management board"}),  # ipmi_watchdog needs it
         ("scsi_mod", {"sd_mod": "disks of a SCSI, SATA or USB controller"}),
+        ("xircom_cb", {"yenta_socket": "pcmcia controller, for xircom_cb"}),
         ("tulip", {}),  # Microsoft sold such cards for any machine
         ("ssb", {}),  # on PCI as well, which is always there
         ("tg3", {}),
