@@ -53,6 +53,7 @@ class InitrdContent(NamedTuple):
 
     modules: dict[str, Path]  # by name, in loading order
     why: dict[str, str]  # by module: the reason that it is included
+    loading: dict[str, str]  # by module: how it is loaded
     firmware: dict[str, Path]  # by name below /lib/firmware
     missing: tuple[MissingFirmware, ...]
     plain: tuple[cpio.CpioEntry, ...]  # stored uncompressed
@@ -70,13 +71,16 @@ def plan_initrd(inputs: InitrdInputs) -> InitrdContent:
     plain = [entry for entry in stored if entry.name.endswith(_SHIPPED_COMPRESSED)]
     packed = [entry for entry in stored if not entry.name.endswith(_SHIPPED_COMPRESSED)]
     packed += [_firmware_entry(name, path, located) for name, path in located.items()]
-    packed += _base(inputs, modules, information)
+    aliases = {name: information.read_field(name, "alias") for name in modules}
+    always = list(module_tables.always_loaded(inputs.kernel, inputs.chosen, aliases))
+    packed += _base(inputs, aliases, always)
     information.save()
     packed += [cpio.file_entry(f"{_HOOKS}{name}", path.read_bytes()) for name, path in inputs.hooks.items()]
     sources = [inputs.busybox, *modules.values(), *located.values(), *inputs.hooks.values(), *inputs.parts.rglob("*")]
     return InitrdContent(
         modules=modules,
         why=selected.why,
+        loading=module_tables.describe_loading(inputs.kernel, selected.why, always, aliases),
         firmware=located,
         missing=missing,
         plain=tuple(cpio.add_directories(plain)) if plain else (),
@@ -134,15 +138,14 @@ def _firmware_entry(name: str, path: Path, located: Mapping[str, Path]) -> cpio.
     return cpio.file_entry(place, decompress_file(path) if packed else path.read_bytes())
 
 
-def _base(inputs: InitrdInputs, modules: dict[str, Path], information: ModinfoCache) -> list[cpio.CpioEntry]:
-    kernel, drivers = inputs.kernel, inputs.chosen
-    aliases = {name: information.read_field(name, "alias") for name in modules}
+def _base(inputs: InitrdInputs, aliases: Mapping[str, Sequence[str]], always: Sequence[str]) -> list[cpio.CpioEntry]:
+    kernel, drivers, modules = inputs.kernel, inputs.chosen, aliases.keys()
     texts = {
         f"lib/modules/{kernel.version}/modules.dep": module_tables.format_dependencies(kernel, modules),
         f"lib/modules/{kernel.version}/modules.alias": module_tables.format_aliases(kernel, aliases),
         "etc/modprobe.d/openssi.conf": module_tables.format_settings(kernel, modules, drivers.options),
         "lib/openssi/drivers": (" ".join(drivers.modules) or "none") + "\n",
-        "lib/openssi/load": " ".join(module_tables.always_loaded(kernel, drivers, aliases)) + "\n",
+        "lib/openssi/load": " ".join(always) + "\n",
     }
     entries = [
         cpio.file_entry("init", (inputs.parts / "init").read_bytes(), 0o755),

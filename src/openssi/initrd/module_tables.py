@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from openssi.initrd.drivers import ChosenDrivers
+from openssi.initrd.selection import NEEDED_BY, ROOT_FILESYSTEM
 from openssi.kernel.modules import Modules, normalize_module_name
 
 # Aliases with a colon that no device on a bus has.
@@ -65,11 +66,34 @@ def always_loaded(kernel: Modules, chosen: ChosenDrivers, aliases: Mapping[str, 
     """Yield the listed modules that do not wait for a device, with their softdeps, in loading order.
 
     These are those that no device can load, and those with options, which may be what describes the device (``ipmi_si ports=``).
+    The softdeps of the root's filesystem are among them: the initrd loads it by its name, for which busybox knows none.
     """
     for name in chosen.modules:
-        has_devices = any(":" in alias and not alias.startswith(_NO_DEVICE) for alias in aliases[name])
-        if (name in chosen.options and name not in kernel.blacklist) or not has_devices:
+        if (name in chosen.options and name not in kernel.blacklist) or not _has_devices(aliases[name]):
             yield from (module for module in _with_softdeps(kernel, name) if module in aliases)
+    if ROOT_FILESYSTEM in aliases and len(together := _with_softdeps(kernel, ROOT_FILESYSTEM)) > 1:
+        yield from (module for module in together if module in aliases)
+
+
+def describe_loading(
+    kernel: Modules, why: Mapping[str, str], always: Collection[str], aliases: Mapping[str, Sequence[str]]
+) -> dict[str, str]:
+    """Return, for each module in ``why``, how the initrd comes to load it; ``always`` are those of always_loaded()."""
+    loading = {}
+    for name, reason in why.items():
+        if name in always or name == ROOT_FILESYSTEM:
+            loading[name] = "always"
+        elif _has_devices(aliases[name]) and name not in kernel.blacklist:
+            loading[name] = "when its device appears"
+        elif reason.startswith(NEEDED_BY):
+            loading[name] = f"with {reason.removeprefix(NEEDED_BY)}"
+        else:
+            loading[name] = "not by itself: blacklist" if name in kernel.blacklist else "when the kernel asks"
+    return loading
+
+
+def _has_devices(aliases: Iterable[str]) -> bool:
+    return any(":" in alias and not alias.startswith(_NO_DEVICE) for alias in aliases)
 
 
 def _needed(kernel: Modules, name: str) -> list[str]:

@@ -16,7 +16,7 @@ def summarize_initrd(content: InitrdContent, size: int) -> dict[str, object]:
     return {
         "size": size,
         "modules": [
-            {"name": name, "size": path.stat().st_size, "why": content.why[name]}
+            {"name": name, "size": path.stat().st_size, "why": content.why[name], "loaded": content.loading[name]}
             for name, path in content.modules.items()
         ],
         "firmware": [{"name": name, "size": path.stat().st_size} for name, path in content.firmware.items()],
@@ -32,11 +32,11 @@ def summarize_initrd(content: InitrdContent, size: int) -> dict[str, object]:
 
 
 def initrd_report_lines(content: InitrdContent, size: int) -> Iterator[str]:
-    """Yield the report of mkinitrd --report: the size of each file, and the reason for each module."""
+    """Yield the report of mkinitrd --report: the size of each file, and why each module is there and how it is loaded."""
     yield f"image: {size:,} bytes, dated {time.strftime('%F %T UTC', time.gmtime(content.date))}"
     yield f"modules: {len(content.modules)}, {sum(path.stat().st_size for path in content.modules.values()):,} bytes"
     for name, path in content.modules.items():
-        yield f"  {path.stat().st_size:>10,}  {name:<24} {content.why[name]}"
+        yield f"  {path.stat().st_size:>10,}  {name:<24} loaded {content.loading[name]:<24} {content.why[name]}"
     yield f"firmware: {len(content.firmware)}, {sum(path.stat().st_size for path in content.firmware.values()):,} bytes"
     for name, path in content.firmware.items():
         yield f"  {path.stat().st_size:>10,}  {name}"

@@ -9,8 +9,10 @@ from openssi.kernel.modinfo_cache import ModinfoCache
 from openssi.kernel.modules import Modules, normalize_module_name
 from openssi.kernel.partners import find_partners
 
+ROOT_FILESYSTEM = "nfsv4"
+NEEDED_BY = "needed by "  # begins the reason for a module that is loaded with another
 # Modules of every image in addition to the drivers: the root's filesystem, the sockets of the DHCP client, and VLANs.
-BASE = ("nfsv4", "af_packet", "8021q")
+BASE = (ROOT_FILESYSTEM, "af_packet", "8021q")
 # A kernel may be built without it; the initrd reports a VLAN that it can't make.
 _VLANS = "8021q"
 
@@ -36,7 +38,7 @@ def select_modules(kernel: Modules, chosen: ChosenDrivers, information: ModinfoC
         if match is None:
             raise Error(f"kernel {kernel.version} has no module '{name}', which {reason} needs")
         for module in kernel.closure(match.modules, without=chosen.excluded):
-            why.setdefault(module, reason if module in match.modules else f"needed by {name}")
+            why.setdefault(module, reason if module in match.modules else f"{NEEDED_BY}{name}")
     needed_modules = frozenset(why)
     _add_partners(kernel, chosen, information, why)
     _refuse_missing(kernel, chosen, why)
@@ -50,7 +52,7 @@ def _add_partners(kernel: Modules, chosen: ChosenDrivers, information: ModinfoCa
         examined.update(names)
         for partner, reason in find_partners(kernel, names, lambda name: information.read_field(name, "alias")):
             for module in kernel.closure([partner], without=chosen.excluded):
-                why.setdefault(module, reason if module == partner else f"needed by {partner}")
+                why.setdefault(module, reason if module == partner else f"{NEEDED_BY}{partner}")
 
 
 def _refuse_missing(kernel: Modules, chosen: ChosenDrivers, modules: Iterable[str]) -> None:

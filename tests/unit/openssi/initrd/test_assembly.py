@@ -9,7 +9,7 @@ import zstandard
 from support.module_files import elf
 
 from openssi.core.errors import Error
-from openssi.initrd import assembly, codecs, cpio, drivers
+from openssi.initrd import assembly, codecs, cpio, drivers, report
 from openssi.kernel.modules import Modules
 
 MODULES = {
@@ -81,3 +81,23 @@ def test_a_kernel_without_vlans_gets_its_image(kernel: Modules, root: Path) -> N
     table = kernel.directory / "modules.dep"
     table.write_text(table.read_text().replace("kernel/net/8021q.ko:\n", ""))
     assert "nfsv4" in _plan("tg3", Modules(kernel.directory), root).modules
+
+
+def test_the_report_says_how_each_module_is_loaded(kernel: Modules, root: Path) -> None:
+    content = _plan("tg3\naf_packet", Modules(kernel.directory, [["blacklist", "mscc"]]), root)
+    assert content.loading == {
+        "tg3": "when its device appears",
+        "libphy": "with tg3",
+        "af_packet": "always",
+        "nfsv4": "always",
+        "8021q": "when the kernel asks",
+        "mscc": "not by itself: blacklist",
+    }
+    lines = [line.split()[1:] for line in report.initrd_report_lines(content, 0)]
+    assert ["libphy", "loaded", "with", "tg3", "needed", "by", "tg3"] in lines
+
+
+@pytest.mark.parametrize(("when", "loaded"), [("pre:", b"libphy nfsv4\n"), ("post:", b"nfsv4 libphy\n")])
+def test_a_softdep_of_the_roots_filesystem_is_loaded(when: str, loaded: bytes, kernel: Modules, root: Path) -> None:
+    content = _plan("", Modules(kernel.directory, [["softdep", "nfsv4", when, "libphy"]]), root)
+    assert {entry.name: entry.content for entry in content.packed}["lib/openssi/load"] == loaded

@@ -76,13 +76,14 @@ def configure_overlay(top: Path, more: str = "") -> None:
         (lambda top: write(top / "etc/mkinitrd/modules.d/local", "r8169\n"), f"lib/modules/{VERSION}/kernel/r8169.ko"),
         (lambda top: write(top / "usr/bin/busybox", "newer"), "bin/busybox"),
         (lambda top: write(top / "etc/mkinitrd/hooks/before-root/10-x", "echo x\n"), "lib/openssi/hooks/before-root/10-x"),
+        (lambda top: write(top / "etc/modprobe.d/local.conf", "options e1000 debug=1\n"), "etc/modprobe.d/openssi.conf"),
         (rebuild_driver, f"lib/modules/{VERSION}/updates/dkms/e1000.ko"),
         (install_firmware, "lib/firmware/rtl_nic/rtl8168d-1.fw"),
         (install_microcode, "kernel/x86/microcode/GenuineIntel.bin"),
         (configure_overlay, "etc/motd"),
         (lambda top: write(top / "etc/mkinitrd/mkinitrd.conf", 'compress = "gzip"\n'), "init"),
     ],
-    ids=["list", "busybox", "hook", "dkms", "firmware", "microcode", "overlay", "codec"],
+    ids=["list", "busybox", "hook", "modprobe.d", "dkms", "firmware", "microcode", "overlay", "codec"],
 )  # fmt: skip
 def test_a_changed_input_makes_the_image_out_of_date_until_it_is_made_again(
     change: Callable[[Path], None], name: str, top: Path, monkeypatch: pytest.MonkeyPatch
