@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
+from support.initrd_peers import list_peer_modules
 from support.tools import ROOT, needs
 
 from openssi.initrd import drivers, selection
@@ -32,18 +33,13 @@ MAKERS = {
 }
 # A modem's, and the other end of a virtual card.
 NO_CARDS = {"mhi_net", "xen_netback"}
-# By a module that a driver needs: the directories of which initramfs-tools 0.148 (MODULES=netboot, auto_add_modules in hook-functions)
-# and dracut 106 (kernel-modules and kernel-network-modules) include all modules, whatever the card; and those that they leave out.
-PEERS = {
-    "libphy": ("kernel/drivers/net/phy/", "kernel/drivers/net/mdio/"),
-    "usbcore": ("kernel/drivers/usb/host/",),
-    "pci_hyperv_intf": ("kernel/drivers/pci/controller/",),
-}
-PEERS_LEAVE_OUT = {"sl811_cs", "sl811_hcd"}
-# A controller of disks.
-NOT_FOR_CARDS = {"vmd"}
+# By a module that a driver needs: the kind of partners that must come with it.
+NEEDS = {"libphy": "PHY driver", "usbcore": "usb controller", "pci_hyperv_intf": "PCI on Hyper-V"}
 # Where these cards are, PCI is a bus of Hyper-V.
 ON_HYPERV = {"mana", "mlx5_core"}
+
+Images = dict[str, dict[str, str]]  # by driver: the reason for each module of its image
+Row = tuple[str, ...]
 
 
 class TableOfAliases(ModinfoCache):
@@ -96,40 +92,100 @@ def _loaded(image: dict[str, str], kernel: Modules, table: TableOfAliases) -> se
         loaded = now
 
 
-def _rows(kernel: Modules, table: TableOfAliases) -> Iterator[tuple[str, dict[str, str], set[str]]]:
-    """Yield each driver of a card with the modules of its image and those of them that are loaded."""
+def _images(kernel: Modules, table: TableOfAliases) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield each driver of a card with the modules of its image and the reason for each."""
     for name in sorted(kernel.dependencies):
         if name not in NO_CARDS and network_drivers.is_for_cards(kernel, name) and table.buses(name) - {"devname"}:
             chosen = drivers.choose_drivers(drivers.parse_driver_list(name, "list"), kernel)
-            image = selection.select_modules(kernel, chosen, table).why
-            yield name, image, _loaded(image, kernel, table)
+            yield name, selection.select_modules(kernel, chosen, table).why
 
 
-def _kinds(image: dict[str, str]) -> str:
-    """Return the kinds of partners in ``image``, by the reason for each: "PHY driver: …", "usb controller, for …"."""
-    reasons = {reason for reason in image.values() if not reason.startswith(("needed by", "the driver list", "every"))}
-    return ", ".join(sorted({re.split(r":|, for| of ", reason)[0] for reason in reasons}))
+def _partners(images: Iterable[dict[str, str]]) -> dict[str, set[str]]:
+    """Return the partners in ``images`` by their kind, which begins the reason: "PHY driver: …", "usb controller, for …"."""
+    partners: dict[str, set[str]] = {}
+    for image in images:
+        for name, reason in image.items():
+            if not reason.startswith((selection.NEEDED_BY, "the driver list", "every")):
+                partners.setdefault(re.split(r":|, for| of ", reason)[0], set()).add(name)
+    return partners
 
 
-def _documented() -> dict[str, tuple[str, str]]:
-    """Return buses and partners by driver, from the table for developers."""
-    text = (ROOT / "docs/dev/network-drivers.md").read_text()
-    rows = [[cell.strip() for cell in line.split("|")[1:4]] for line in text.splitlines() if line.startswith("| ")]
-    return {name: (buses, partners) for buses, partners, names in rows[1:] for name in names.split()}
+def _when(name: str, image: dict[str, str], table: TableOfAliases) -> str:
+    """Return when a device can load module ``name`` of ``image``."""
+    if table.buses(name) & AT_POWER_ON:
+        return "at the start"
+    makers = {maker for bus in table.buses(name) for maker in MAKERS.get(bus, ()) if maker in image}
+    return f"after {_words(makers)}" if makers else "after the card's driver"
 
 
-def test_every_driver_is_loaded_and_has_beside_it_what_initramfs_tools_and_dracut_include(kernel: Modules) -> None:
+def _words(names: Iterable[str]) -> str:
+    return " ".join(sorted(names))
+
+
+def _driver_rows(images: Images, table: TableOfAliases) -> set[Row]:
+    classes: dict[Row, set[str]] = {}
+    for name, image in images.items():
+        key = (", ".join(sorted(table.buses(name))), ", ".join(sorted(_partners([image]))), _when(name, image, table))
+        classes.setdefault(key, set()).add(name)
+    return {(*key, _words(names)) for key, names in classes.items()}
+
+
+def _partner_rows(images: Images, table: TableOfAliases) -> set[Row]:
+    classes: dict[Row, set[str]] = {}
+    for kind, names in _partners(images.values()).items():
+        for name in names:
+            image = next(image for image in images.values() if name in image)
+            classes.setdefault((kind, _when(name, image, table)), set()).add(name)
+    return {(*key, _words(names)) for key, names in classes.items()}
+
+
+def _peer_rows(kernel: Modules, images: Images, table: TableOfAliases, peers: dict[str, set[str]]) -> set[Row]:
+    """Return, for each peer, the drivers and partners that it lacks, and the drivers of cards and controllers that we lack."""
+
+    def subsystem(name: str) -> str:
+        return "/".join(kernel.dependencies[name][0].split("/")[1:3])
+
+    ours = set(images).union(*_partners(images.values()).values())
+    included = {name for image in images.values() for name in image}
+    rows = set[Row]()
+    for peer, theirs in peers.items():
+        more = {
+            name
+            for name in theirs - included
+            if subsystem(name) in set(map(subsystem, ours))
+            and (
+                table.buses(name) - {"devname"} if subsystem(name) == "drivers/net" else table.buses(name) & AT_POWER_ON
+            )
+        }
+        rows.add((peer, _words(ours - theirs), _words(more)))
+    return rows
+
+
+def _documented(heading: str, kernel: Modules) -> set[Row]:
+    """Return the rows for ``kernel`` of the table below ``heading`` in the page for developers, without their first cell."""
+    text = (ROOT / "docs/dev/network-drivers.md").read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    start = "| cloud |" if "cloud" in kernel.version else "| amd64 |"
+    return {
+        tuple(cell.strip() for cell in line.split("|")[2:-1]) for line in text.splitlines() if line.startswith(start)
+    }
+
+
+def test_every_driver_is_loaded_and_has_the_partners_that_the_page_says(kernel: Modules) -> None:
     table = TableOfAliases(kernel)
-    rows = {}
-    for name, image, loaded in _rows(kernel, table):
-        assert name in loaded
-        rows[name] = (", ".join(sorted(table.buses(name))), _kinds(image))
-        needed = kernel.closure([name])
-        for core in PEERS.keys() & set(needed):
-            theirs = {module for directory in PEERS[core] for module in kernel.list_directory(directory)}
-            theirs = {module for module in theirs if table.buses(module)} - PEERS_LEAVE_OUT - NOT_FOR_CARDS
-            assert theirs <= image.keys(), name
+    images = dict(_images(kernel, table))
+    partners = _partners(images.values())
+    for name, image in images.items():
+        assert name in _loaded(image, kernel, table)
+        for core in NEEDS.keys() & set(kernel.closure([name])):
+            assert partners[NEEDS[core]] <= image.keys(), name
         assert name not in ON_HYPERV or {"hv_vmbus", "pci_hyperv"} <= image.keys()
-    assert len(rows) > 10
-    documented = _documented()
-    assert rows == {name: row for name, row in documented.items() if name in rows or "cloud" not in kernel.version}
+    assert len(images) > 10
+    assert _driver_rows(images, table) == _documented("Drivers", kernel)
+    assert _partner_rows(images, table) == _documented("Partners", kernel)
+
+
+@pytest.mark.exhaustive
+def test_mkinitramfs_and_dracut_differ_from_us_only_as_the_page_says(kernel: Modules, project: Project) -> None:
+    table = TableOfAliases(kernel)
+    rows = _peer_rows(kernel, dict(_images(kernel, table)), table, list_peer_modules(project, kernel))
+    assert rows == _documented("Beside mkinitramfs and dracut", kernel)

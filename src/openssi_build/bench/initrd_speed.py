@@ -22,7 +22,7 @@ from openssi_build.upstream.chroot import Chroot
 # The list with which the peers were measured first.
 DRIVERS = ("e1000", "e1000e", "igb", "ixgbe", "r8169", "tg3", "bnx2", "virtio_net")
 _NFS = ("nfs", "nfsv4")
-_PACKAGES = (
+PEER_PACKAGES = (
     "busybox-static", "dracut-core", "dracut-network", "initramfs-tools", "iproute2", "isc-dhcp-client", "kmod",
     "nfs-common", "python3", "python3-zstandard", "udev", "zstd",
 )  # fmt: skip
@@ -104,7 +104,7 @@ def bench_initrd(project: Project, *, times: int = 3) -> bool:
     """Measure and print the table; return True if every bar is met."""
     kernel = qualified_kernels.fetch_kernel(project)
     with (
-        Chroot(project.chroot_base(_PACKAGES)) as chroot,
+        Chroot(project.chroot_base(PEER_PACKAGES)) as chroot,
         tempfile.TemporaryDirectory(prefix="openssi-bench-") as scratch,
     ):
         peers = _Peers(chroot, kernel.abi)
