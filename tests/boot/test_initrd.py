@@ -19,7 +19,7 @@ from support.tools import exhaustive_except, needs
 from openssi.core import run
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 from openssi.initrd import assembly, codecs, cpio
-from openssi.kernel.modules import normalize_module_name
+from openssi.kernel.modules import Modules, normalize_module_name
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings
@@ -85,6 +85,7 @@ def make(project: Project, root: Path, cache: Path, kernel: qualified_kernels.Qu
         *drivers: str,
         hooks: Mapping[str, str] | None = None,
         kernel: qualified_kernels.QualifiedKernel = kernel,
+        modprobe_d: Sequence[str] = (),
         **more: object,
     ) -> Path:
         settings = InitrdSettings(name="test", drivers=drivers, firmware=(), **more)  # type: ignore[arg-type]
@@ -92,7 +93,8 @@ def make(project: Project, root: Path, cache: Path, kernel: qualified_kernels.Qu
         for point, text in (hooks or {}).items():
             (tmp_path / point).write_text(text)
         own = {f"{point}/10-own": tmp_path / point for point in hooks or {}}
-        return _write_image(inputs._replace(hooks=own), tmp_path)
+        modules = Modules(inputs.kernel.directory, [line.split() for line in modprobe_d])
+        return _write_image(inputs._replace(kernel=modules, hooks=own), tmp_path)
 
     return made
 
@@ -222,10 +224,13 @@ def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins
     packed = codecs.compress_archive(cpio.pack_cpio(cpio.add_directories([drivers]), 0), "gzip")
     late.write_bytes(packed + bytes((1 - len(packed)) % 4))  # it ends where the kernel reads no uncompressed archive
     plain.write_bytes(cpio.pack_cpio([cpio.file_entry("plain", b"uncompressed\n")], 0))
-    listed = ("softdog", "netconsole", "bonding max_bonds=2", "?nosuch")
-    image = make("e1000", *listed, microcode=(early,), overlays=(late, plain))
+    listed = ("softdog", "netconsole", "bonding max_bonds=2", "?nosuch", "e1000e")
+    modprobe_d = ("blacklist e1000e", "softdep nfsv4 pre: loop")
+    image = make("e1000", *listed, modprobe_d=modprobe_d, microcode=(early,), overlays=(late, plain))
     routes = "ssi.route=10.77.0.0/16,10.10.0.9 ssi.route=10.78.0.0/24,0.0.0.0"
-    node = boot(image, f"{BOOTIF} ssi.rescue ssi.mtu=4000 {routes}", *_card(server, "e1000"))
+    node = boot(
+        image, f"{BOOTIF} ssi.rescue ssi.mtu=4000 {routes}", *_card(server, "e1000"), "-device", "e1000e,romfile="
+    )
     node.wait("ssi.rescue: the interconnect is up, nothing is mounted", TIMEOUT, fail=FAILS)
     assert node.command("cat /sys/class/net/eth0/mtu")[1].strip() == "4000"
     assert re.search(r"10.77.0.0/16 via 10.10.0.9 dev eth0[\s\S]*10.78.0.0/24 dev eth0", node.command("ip route")[1])
@@ -236,6 +241,9 @@ def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins
     # Listed modules are loaded, with their options; the kernel loads others by itself.
     assert node.command("ls -d /sys/module/softdog /sys/module/netconsole /sys/class/net/bond1")[0] == 0
     assert node.command("ip link add link eth0 name eth0.5 type vlan id 5; ls -d /sys/module/8021q")[0] == 0
+    # modprobe.d is obeyed: the second card is there, and its driver is loaded by its name only.
+    assert node.command("ls -d /sys/module/loop && ! ls -d /sys/module/e1000e")[0] == 0
+    assert node.command("modprobe e1000e && ls -d /sys/bus/pci/drivers/e1000e/0000:*")[0] == 0
 
 
 def test_a_usb_keyboard_gets_its_driver_in_the_rescue_shell(make: Make, boot: Boot) -> None:
@@ -247,7 +255,7 @@ def test_a_usb_keyboard_gets_its_driver_in_the_rescue_shell(make: Make, boot: Bo
     assert node.command("until ls -d /sys/bus/hid/drivers/hid-generic/0003:*; do sleep 1; done")[0] == 0
 
 
-def test_the_interconnect_is_a_vlan_with_the_mtu_and_routes_of_dhcp(
+def test_the_root_is_mounted_over_a_vlan_with_the_mtu_and_routes_of_dhcp(
     server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:
     server.do("ip link set eth0 mtu 9000")
@@ -255,16 +263,19 @@ def test_the_interconnect_is_a_vlan_with_the_mtu_and_routes_of_dhcp(
         "ip link add link eth0 name eth0.7 type vlan id 7; ip addr add 10.10.7.1/24 dev eth0.7; ip link set eth0.7 up"
     )
     server.do(f"printf '{_UDHCPD_VLAN}' >/run/vlan.conf; udhcpd -S /run/vlan.conf")
-    node = boot(
-        make("virtio_net"), "ssi.vlan=7 ssi.rescue ssi.route=10.10.7.0/24,10.10.7.9", *_card(server, "virtio-net-pci")
-    )
+    image = make("virtio_net", hooks={"before-root": "shell"})
+    node = boot(image, "ssi.node=1 ssi.vlan=7 ssi.route=10.10.7.0/24,10.10.7.9", *_card(server, "virtio-net-pci"))
     node.wait(rf"interconnect up: eth0\.7 {MAC} 10\.10\.7\.\d+/24", TIMEOUT, fail=FAILS)
-    node.wait("nothing is mounted", TIMEOUT)
+    node.wait("a shell on the console", TIMEOUT)
     routes = node.command("ip route")[1]
     assert "10.77.0.0/16 via 10.10.7.9 dev eth0.7" in routes
     assert "10.10.7.0/24 dev eth0.7" in routes  # nothing takes the place of the route to the interconnect
     assert node.command("cat /sys/class/net/eth0*/mtu")[1].split() == ["9000", "9000"]
     assert node.command("ping -c 1 -s 8900 -W 300 10.10.7.1")[0] == 0
+    node.send("exit\n")
+    node.wait("HANDED OVER pid 1 node 1", TIMEOUT, fail=FAILS)
+    assert ",addr=10.10.7.1" in node.wait(r"nfs4 .*\n", TIMEOUT)[0]
+    node.wait("WROTE", TIMEOUT)
 
 
 def test_a_local_root_is_found_by_its_label(

@@ -134,7 +134,7 @@ def _image(cache: Path, kernel: qualified_kernels.QualifiedKernel, mirror: Mirro
     order = [own.path(name) for name in own.closure(["virtio_net", "nfsd", "8021q"])]
     texts = {
         "init": _INIT, "modules": "".join(f"/modules.d/{path.name}\n" for path in order),
-        "etc/exports": "/srv 10.10.0.0/24(rw,no_root_squash,no_subtree_check,fsid=0,sec=sys,async)\n",
+        "etc/exports": "/srv 10.10.0.0/16(rw,no_root_squash,no_subtree_check,fsid=0,sec=sys,async)\n",
         "etc/udhcpd.conf": _UDHCPD, "etc/nfs.conf": "", "etc/hosts": "127.0.0.1 localhost\n",
         "etc/passwd": "root:x:0:0::/root:/bin/sh\n", "etc/group": "root:x:0:\n",
         "etc/netconfig": "tcp tpi_cots_ord v inet tcp - -\nudp tpi_clts v inet udp - -\n",
