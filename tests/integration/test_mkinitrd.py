@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -124,6 +125,8 @@ def test_an_old_name_a_builtin_and_realtek_are_explained_by_the_report(
     why = {module["name"]: module["why"] for module in report["modules"]}
     assert why["realtek"] == "needed by r8169"
     assert why["e100"] == "the driver list"
+    loaded = {module["name"]: module["loaded"] for module in report["modules"]}
+    assert [loaded[name] for name in ("e100", "mii", "nfsv4")] == ["when its device appears", "with e100", "always"]
 
 
 def test_the_list_of_an_image_has_every_archive(node: Callable[[str], Path], mkinitrd: Run) -> None:
@@ -144,7 +147,7 @@ def machine(
     """A machine that can install our packages, with the Debian packages of this file in /more."""
     source = apt.Apt(cache, "trixie", mirror=find_host_mirror(), component="main non-free-firmware")
     flavours = [source.depends(f"linux-image-{flavour}-amd64").split()[0] for flavour in ("cloud", "rt")]
-    more = [kernel.debs[0], *source.download([*flavours, *OTHERS]).values()]
+    more = [kernel.debs[0], *source.download([*flavours, *OTHERS, "busybox-static"]).values()]
     with package_chroot.machine(root, cache, built_repo) as debian:
         for package in more:
             debian.session.copy_in(package, f"/more/{package.name.partition('_')[0]}.deb")
@@ -159,9 +162,44 @@ if [ "$1" = --version ]; then echo initramfs-tools 0; else : >"$2"; fi
 OTHERS = ("firmware-realtek", "intel-microcode", "iucode-tool")
 # As a separate /boot that is full, in the namespace of one command; Debian's own initramfs needs none of it.
 FULL = """
-mkdir /srv/boot && mount -t tmpfs -o size=32m boot /srv/boot && cp /boot/*vmlinuz* /boot/openssi-* /srv/boot
+mkdir /srv/boot && mount -t tmpfs -o size=48m boot /srv/boot && cp /boot/*vmlinuz* /boot/openssi-* /srv/boot
 mount --move /srv/boot /boot && rmdir /srv/boot
 cat /dev/zero >/boot/filled 2>/dev/null"""
+
+
+def _apt_get(machine: PackageChroot, *words: str, before: str = "true") -> str:
+    code, output = machine.apt(*words, before=before)
+    assert code == 0, output
+    assert machine.session.output(["dpkg", "--audit"]) == b""
+    return output
+
+
+def _problems(machine: PackageChroot) -> str:
+    return machine.session.status(["ssi-status"])[1].decode().partition("needs attention:")[2]
+
+
+def _make_init_node(machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel) -> None:
+    machine.answer(ANSWERS)
+    _apt_get(machine, "install", *machine.debs, f"/more/{kernel.debs[0].name.partition('_')[0]}.deb")
+    (machine.tree / "run/ssi").mkdir(exist_ok=True)
+    (machine.tree / "run/ssi/members.json").write_text('{"members": []}')  # no agent runs here
+
+
+@pytest.mark.exhaustive
+def test_the_cloud_kernel_is_configured_on_a_full_boot_and_gets_its_image_from_the_shipped_list_later(
+    machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel
+) -> None:
+    _make_init_node(machine, kernel)
+    (package,) = (machine.tree / "more").glob("linux-image-*-cloud-*")
+    image = f"/boot/openssi-initrd.img-{package.stem.removeprefix('linux-image-')}"
+    machine.session.run(["dpkg", "--unpack", f"/more/{package.name}"])  # the kernel itself is the last that fits
+    assert f"{image}: No space left on device" in _apt_get(machine, "install", "--fix-broken", before=FULL)
+    assert f"{image}: missing" in _problems(machine)
+    _apt_get(machine, "install", "--reinstall", f"/more/{package.name}")
+    contents = machine.session.output(["mkinitrd", "--list", image]).decode()
+    for module in ("virtio_net", "hv_netvsc", "hv_vmbus", "ena", "gve"):
+        assert f"/{module}.ko" in contents
+    assert "openssi-initrd.img" not in _problems(machine)
 
 
 def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_old_ones(
@@ -170,22 +208,12 @@ def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_ol
     image = machine.tree / f"boot/openssi-initrd.img-{kernel.abi}"
     lists = machine.tree / "etc/mkinitrd"
 
-    def apt_get(*words: str, before: str = "true") -> str:
-        code, output = machine.apt(*words, before=before)
-        assert code == 0, output
-        assert machine.session.output(["dpkg", "--audit"]) == b""
-        return output
+    apt_get, problems = partial(_apt_get, machine), partial(_problems, machine)
 
     def contents() -> str:
         return machine.session.output(["mkinitrd", "--list", f"/boot/{image.name}"]).decode()
 
-    def problems() -> str:
-        return machine.session.status(["ssi-status"])[1].decode().partition("needs attention:")[2]
-
-    machine.answer(ANSWERS)
-    apt_get("install", *machine.debs, f"/more/{kernel.debs[0].name.partition('_')[0]}.deb")
-    (machine.tree / "run/ssi").mkdir(exist_ok=True)
-    (machine.tree / "run/ssi/members.json").write_text('{"members": []}')  # no agent runs here
+    _make_init_node(machine, kernel)
     (lists / "modules").write_text("e1000\nr8169\n")
     apt_get("install", "/more/firmware-realtek.deb")
     assert "rtl_nic/rtl8168d-1.fw" in contents()
@@ -218,6 +246,13 @@ def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_ol
     apt_get("install", "--reinstall", *microcode)
     assert "GenuineIntel.bin" in contents()
     assert "openssi-initrd.img" not in problems()
+    apt_get("remove", "intel-microcode")
+    assert "GenuineIntel.bin" not in contents()
+
+    # busybox: the same one again, so that only a missing image shows the trigger
+    image.unlink()
+    apt_get("install", "--reinstall", "/more/busybox-static.deb")
+    assert "bin/busybox" in contents()
 
     # a broken list
     (lists / "modules.d/old").mkdir()
