@@ -16,15 +16,15 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from openssi.cluster import configuration
+from openssi.cluster import configuration, membership
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
-from openssi.cvip import port_weights, virtual_server
+from openssi.cvip import cvip_state, port_weights, virtual_server
 
 _CVIP = "10.0.0.100"
 _STEADY, _CHANGED = Port("tcp", 81), Port("tcp", 82)
-_SHARED = Path("/nodes/shared")
+_SHARED, _DIRECTOR = Path("/nodes/shared"), Path("/nodes/1")
 _PATIENCE_S = 60.0
 
 
@@ -36,12 +36,25 @@ def wait_for_pool(port: Port, nodes: set[int]) -> None:
         servers = virtual_server.parse_table(table.read_text(), _CVIP).get(port, {})
         if {address for address, server in servers.items() if server.weight} == {f"10.0.0.{node}" for node in nodes}:
             return
-        time.sleep(0.005)
+        time.sleep(0.01)
     raise Error(f"{port}: the pool was not {nodes} within {_PATIENCE_S:.0f} s")
 
 
 def _set_link(state: str) -> None:
     run.run(["ip", "-n", "network", "link", "set", "port3", state], timeout=_PATIENCE_S)
+
+
+def _bring_back() -> None:
+    """Let the membership give node 3 up before it returns: to one that was only silent the director gives more time from then on."""
+    path = _DIRECTOR / membership.MEMBERS
+    living = path.read_text()
+    files.write_file(path, '"failed"'.join(living.rsplit('"alive"', 1)))
+    while (state := cvip_state.read_cvip_state(_DIRECTOR)) and 3 in state.pools[_STEADY]:
+        time.sleep(0.05)
+    time.sleep(0.1)  # for one ping without it
+    _set_link("up")
+    files.write_file(path, living)
+    wait_for_pool(_STEADY, {1, 2, 3})
 
 
 def measure_pools(times: int) -> dict[str, float]:
@@ -63,8 +76,7 @@ def measure_pools(times: int) -> dict[str, float]:
             measure("listen() to in the pool", server.listen, _CHANGED, {2})
             measure("close() to out of the pool", server.close, _CHANGED, set())
         measure("death to no new connections", partial(_set_link, "down"), _STEADY, {1, 2})
-        _set_link("up")
-        wait_for_pool(_STEADY, {1, 2, 3})
+        _bring_back()
         measure(
             "drain to no new connections", partial(write, settings.with_drained([2], drained=True)), _STEADY, {1, 3}
         )

@@ -17,7 +17,7 @@ from openssi_build.upstream.chroot import Chroot
 
 _PACKAGES = ("apache2-utils", "busybox-static", "kmod")
 _MODULES = ("bridge", "ip_vs", "ip_vs_mh", "tcp_diag", "udp_diag", "veth")
-_REQUESTS = 3000
+_REQUESTS = 2000
 _CONNECTIONS = 100
 _POOL_MS = 300.0
 _MOVE_MS = 1500.0
@@ -29,7 +29,7 @@ _SETUP = (
     r"printf '[[ports]]\nfirst = 80\nlast = 82\n' >/nodes/shared/cluster/etc/cvip.toml",
     "for number in 1 2 3; do on $number busybox httpd -p 80 -h /nodes/$number/www; done",
     "for number in 1 2 3; do on $number python3 /cvip_peer.py serve '' 81 $number & done",
-    f"{_SERVE}; on 1 ipvsadm -Sn >/table",
+    f"{_SERVE}; on 1 ipvsadm -Sn >/table; on 9 ab -q -n 100 http://10.0.0.100/number",  # reads the programs
 )
 _WAYS = {
     "by hand": "for number in 1 2 3; do leave $number; done; while pgrep -f serve-cvip; do sleep 1; done; "
@@ -60,7 +60,7 @@ def measure_cvip(project: Project) -> list[BenchRow]:
             return [_measure_requests(machine), *_measure_pools(machine), *_measure_takeover(machine)]
 
 
-def _measure_requests(machine: Machine, *, times: int = 5) -> BenchRow:
+def _measure_requests(machine: Machine, *, times: int = 3) -> BenchRow:
     """Return the milliseconds of an http request, against the same table made by ipvsadm(8), without any daemon."""
     spent: dict[str, list[float]] = {way: [] for way in _WAYS}
     for way in [*_WAYS] * times:
