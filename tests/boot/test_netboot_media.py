@@ -65,3 +65,17 @@ def test_a_medium_with_an_identity_needs_no_dhcp(
     with server.machine("identity", argv) as node:
         node.wait(up(row), TIMEOUT)
     assert "DHCPACK" not in server.log.read_text()
+
+
+@pytest.mark.exhaustive  # the test before it has the same script for one card
+def test_a_medium_with_an_identity_takes_the_second_card_if_the_first_has_no_cable(
+    served: NetbootDirectory, server: BootServer, tmp_path: Path
+) -> None:
+    row = NODES["two cards"]
+    first, second = row.mac.split(",")
+    identity = MediumIdentity(row.mac, f"{row.ip}/24", "10.9.0.1", number=row.number)
+    (image,) = media.make_boot_media(tmp_path, served.parts, identity, kinds=(media.FLOPPY,))
+    without_dhcp(server)
+    cards = ["-device", f"e1000,mac={first},romfile=", *netdev_words(), *card("e1000", second, "romfile=")]
+    with server.machine("cards", machine("cards", *floppy(image), *cards)) as node:
+        node.wait(up(replace(row, mac=second)), TIMEOUT)
