@@ -85,6 +85,10 @@ def test_nodes_that_listen_answer_for_the_cluster(nodes: Nodes) -> None:
     assert nodes.do("ask 16") == "2 3"
 
 
+def test_the_programs_of_the_director_are_clients_too(nodes: Nodes) -> None:
+    assert nodes.do("ask 16 1") == "2 3"
+
+
 def test_the_kernel_tells_the_daemon_of_each_listen_and_of_no_connection(nodes: Nodes) -> None:
     nodes.do("ls /nodes/sys/kernel/tracing/instances/openssi-cvip-2 && ! grep 'looks at the sockets' /nodes/?.log")
     assert nodes.do("on 2 python3 /listens.py").split() == ["listen", "close"]
@@ -106,6 +110,7 @@ def test_connections_that_avoided_a_drained_node_survive_a_move_of_the_director(
     nodes.do("take_over 1 1 2 3; until_pool '80:2=1 81:1=1 81:2=1'")
     nodes.do("while on 2 ip address show eth0 | grep -q 10.0.0.100; do sleep 1; done")
     assert nodes.do("use_connections; cat /held") == before
+    assert nodes.do("on 2 ip route show table local dev eth0 10.0.0.100") == ""
 
 
 def test_a_client_outside_sees_its_export_alone_and_keeps_its_lock_over_a_restart(nodes: Nodes) -> None:

@@ -14,6 +14,7 @@ INSTANCES = "sys/kernel/tracing/instances"
 _EVENT = "events/sock/inet_sock_set_state"
 _OPTIONS = {
     "buffer_size_kb": "4",
+    "trace_options": "norecord-cmd",  # which would look at each switch of tasks
     "buffer_percent": "0",  # the first event wakes the reader
     # 10 is TCP_LISTEN, 7 TCP_CLOSE. Each connection that is accepted begins as a copy of the listening socket.
     f"{_EVENT}/filter": "newstate == 10 || (oldstate == 10 && newstate == 7)",

@@ -52,6 +52,7 @@ class CvipNode:
         self._card: str | None = ""  # in the CVIP's network
         self._connected = False  # that card: clients get their answers through it
         self._directs = False  # the kernel has the table
+        self._shares: virtual_server.Shares = {}  # of which it was made
         self._full_look_due = time.monotonic()
         # From then on the director does without nodes that are up and have reported nothing.
         self._silence_counts = time.monotonic() + open_ports.STALE_S
@@ -135,7 +136,7 @@ class CvipNode:
             self._reports.report_end(datagrams)
         for command in cvip_address.placing_commands(self._address, None, list_links()):
             run.run(command, timeout=run.PATIENCE_S)
-        virtual_server.update_table(self._root, self._address, {}, ())
+        virtual_server.update_table(self._root, self._address, {}, (), {})
         (self._root / cvip_state.FILE).unlink(missing_ok=True)
 
     def _follow(self, cluster: configuration.Cluster) -> None:
@@ -196,7 +197,8 @@ class CvipNode:
             virtual_server.set_options(self._root)
         # A node that is only silent keeps its open connections.
         reachable = [address for number, address in addresses.items() if directs and number not in dead]
-        virtual_server.update_table(self._root, self._address, shares, reachable)
+        virtual_server.update_table(self._root, self._address, shares, reachable, self._shares)
+        self._shares = shares
         if directs != self._directs:
             self._directs, self._announcements = directs, []
             self._place_address()
@@ -224,6 +226,7 @@ class CvipNode:
             if commands and self._directs and card:
                 service_address.announce_address(card, self._address)
                 self._announcements = [time.monotonic() + delay for delay in _ANNOUNCED_S]
+                cvip_address.accept_answers(self._root, card)
         except (Error, OSError) as problem:
             self._say(f"{card}: {problem}")  # it was renamed or removed at this moment; that is the next change
 

@@ -1,4 +1,4 @@
-"""When the daemon of the CVIP looks at the sockets: at those of TCP after the kernel's event, at those of UDP five times a second."""
+"""When the daemon of the CVIP looks at the sockets: at those of TCP after the kernel's event, at those of UDP several times a second."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from openssi.core import listen_events
 from openssi.core.listening_sockets import list_open_ports
 from openssi.cvip.open_ports import OpenPorts
 
-_LOOK_S = 0.2
+_LOOK_S = 0.15
+_BETWEEN_EVENTS_S = 0.1  # each change is work for all nodes
 _SLOW_LOOK_S = 2.0  # for what no event has announced, such as a socket that was not yet in the kernel's table
 _SETTLE_S = 0.01  # the event comes before that
 _LONGEST_PAUSE_S = 2.0  # others take a node for silent after open_ports.STALE_S
@@ -55,5 +56,5 @@ class SocketLooks:
         work_s, now = time.process_time() - began, time.monotonic()
         self.due = now + choose_pause(work_s, _LOOK_S)
         if hastened:
-            self._earliest = now + choose_pause(work_s, _SETTLE_S)
+            self._earliest = now + choose_pause(work_s, _BETWEEN_EVENTS_S)
         self.descriptors = [] if self._events is None else [self._events]

@@ -74,8 +74,8 @@ def _parse_endpoint(text: str) -> tuple[str, int]:
     return socket.inet_ntoa(bytes.fromhex(address)), int(port, 16)
 
 
-def plan_rules(address: str, table: Table, shares: Shares, living: Collection[str]) -> list[str]:
-    """Return the lines for ``ipvsadm --restore`` that turn ``table`` into ``shares``.
+def plan_rules(address: str, table: Table, shares: Shares, living: Collection[str], last: Shares) -> list[str]:
+    """Return the lines for ``ipvsadm --restore`` that turn ``table``, which was made of the shares ``last``, into ``shares``.
 
     A server without a share stays, without new connections, while it is ``living`` and has open ones. One that is not living
     is removed while it has open ones, which ends them.
@@ -96,7 +96,9 @@ def plan_rules(address: str, table: Table, shares: Shares, living: Collection[st
             rules.append(f"-A {service} {_SERVICE_OPTIONS[port.protocol]}")
         for server, share in wanted.items():
             real = f"{service} -r {server}:{port.number} -g -w"
-            if server not in present or present[server].weight != share.weight:
+            # The kernel does not show for which weight it keeps places.
+            unsure = share.reserved and not share.weight and share != last.get(port, {}).get(server)
+            if server not in present or present[server].weight != share.weight or unsure:
                 rules.append(f"{'-e' if server in present else '-a'} {real} {share.weight or share.reserved}")
                 if share.reserved and not share.weight:
                     rules.append(f"-e {real} 0")
@@ -104,11 +106,11 @@ def plan_rules(address: str, table: Table, shares: Shares, living: Collection[st
     return rules
 
 
-def update_table(root: Path, address: str, shares: Shares, living: Collection[str]) -> None:
+def update_table(root: Path, address: str, shares: Shares, living: Collection[str], last: Shares) -> None:
     """Make the kernel distribute connections to ``address`` as plan_rules() has it; Error if ipvsadm fails."""
     path = root / _TABLE
     table = parse_table(path.read_text(), address) if path.exists() else {}
-    if rules := plan_rules(address, table, shares, living):
+    if rules := plan_rules(address, table, shares, living, last):
         run.run(["ipvsadm", "--restore"], input="".join(f"{rule}\n" for rule in rules).encode(), timeout=run.PATIENCE_S)
 
 

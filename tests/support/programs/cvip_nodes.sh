@@ -47,10 +47,10 @@ on_network() {
     nsenter --net="/run/netns/node$node" "$@"
 }
 
-# ask COUNT: the nodes that answer the client's requests for http, each once
+# ask COUNT [N]: the nodes that answer the client's requests for http, or those of node N, each once
 # shellcheck disable=SC2016 # expanded there
 ask() {
-    on 9 sh -c 'for _ in $(seq "$0"); do busybox wget -T 60 -q -O - http://10.0.0.100/number || echo none; done' "$1" | sort -u | xargs
+    on "${2:-9}" sh -c 'for _ in $(seq "$0"); do busybox wget -T 60 -q -O - http://10.0.0.100/number || echo none; done' "$1" | sort -u | xargs
 }
 
 # separate: before a daemon starts, leave this network to the nodes. The client and the CVIP $cvip are in another one, in which nodes 1 and 2

@@ -27,6 +27,7 @@ def test_the_address_moves_without_a_moment_on_no_interface() -> None:
     assert placing_commands(CVIP, "eth1", real_server) == [
         ["ip", "address", "replace", f"{CVIP}/32", "dev", "eth1"],
         ["ip", "address", "del", f"{CVIP}/32", "dev", "lo"],
+        ["ip", "route", "replace", "local", f"{CVIP}/32", "dev", "eth1", "src", "192.0.2.2"],
     ]
     assert placing_commands(CVIP, "lo", real_server) == []
     assert placing_commands(CVIP, None, real_server) == [["ip", "address", "del", f"{CVIP}/32", "dev", "lo"]]

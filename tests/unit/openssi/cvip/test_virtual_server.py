@@ -35,18 +35,18 @@ def test_the_table_has_the_services_of_the_cvip_alone_and_not_its_nfs_server() -
 
 def test_a_new_port_gets_a_service_with_places_for_who_does_not_serve_and_a_table_that_is_right_no_rule() -> None:
     shares = {HTTP: {"10.0.0.2": Share(1, 1), "10.0.0.3": Share(0, 4)}}
-    assert plan_rules(CVIP, {}, shares, BOTH) == [
+    assert plan_rules(CVIP, {}, shares, BOTH, {}) == [
         "-A -t 10.0.0.100:80 -s mh -b mh-port,mh-fallback",
         "-a -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 1",
         "-a -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 4",
         "-e -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
     ]
     shares = {HTTP: {"10.0.0.3": Share(1, 1), "10.0.0.2": Share(2, 1)}, DNS: {"10.0.0.2": Share(1, 1)}}
-    assert plan_rules(CVIP, TABLE, shares, BOTH) == []
+    assert plan_rules(CVIP, TABLE, shares, BOTH, {}) == []
 
 
 def test_a_server_without_a_share_keeps_its_open_connections_while_it_lives() -> None:
-    assert plan_rules(CVIP, TABLE, {HTTP: {"10.0.0.2": Share(1, 1)}}, BOTH) == [
+    assert plan_rules(CVIP, TABLE, {HTTP: {"10.0.0.2": Share(1, 1)}}, BOTH, {}) == [
         "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 1",
         "-e -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
         "-D -u 10.0.0.100:53",
@@ -56,12 +56,20 @@ def test_a_server_without_a_share_keeps_its_open_connections_while_it_lives() ->
 def test_a_dead_server_is_removed_only_to_end_its_connections() -> None:
     table = {HTTP: {"10.0.0.2": RealServer(0), "10.0.0.3": RealServer(0, 7)}}
     shares = {HTTP: dict.fromkeys(BOTH, Share(0, 1))}
-    assert plan_rules(CVIP, table, shares, []) == ["-d -t 10.0.0.100:80 -r 10.0.0.3:80"]
+    assert plan_rules(CVIP, table, shares, [], shares) == ["-d -t 10.0.0.100:80 -r 10.0.0.3:80"]
 
 
 def test_a_service_goes_with_its_last_server() -> None:
-    assert plan_rules(CVIP, TABLE, {}, []) == ["-D -t 10.0.0.100:80", "-D -u 10.0.0.100:53"]
-    assert plan_rules(CVIP, TABLE, {}, ["10.0.0.3"])[:2] == [
+    assert plan_rules(CVIP, TABLE, {}, [], {}) == ["-D -t 10.0.0.100:80", "-D -u 10.0.0.100:53"]
+    assert plan_rules(CVIP, TABLE, {}, ["10.0.0.3"], {})[:2] == [
         "-e -t 10.0.0.100:80 -r 10.0.0.3:80 -g -w 0",
         "-d -t 10.0.0.100:80 -r 10.0.0.2:80",
+    ]
+
+
+def test_the_places_of_a_server_that_does_not_serve_follow_a_new_weight() -> None:
+    old, new = ({HTTP: {"10.0.0.2": Share(0, weight)}} for weight in (1, 9))
+    assert plan_rules(CVIP, {HTTP: {"10.0.0.2": RealServer(0)}}, new, BOTH, old) == [
+        "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 9",
+        "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 0",
     ]
