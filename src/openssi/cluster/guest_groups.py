@@ -30,8 +30,18 @@ def lower_guest(root: Path, process: int, uid: int) -> None:
             if (limit := root / _CGROUPS / f"user.slice/user-{uid}.slice" / name).exists():
                 (guests / "cgroup.subtree_control").write_text(f"+{name.partition('.')[0]}")
                 (user / name).write_text(limit.read_text())
+        if _is_full(user) or _is_full(guests):
+            return
         (user / f"job-{process}").mkdir(exist_ok=True)
         (user / f"job-{process}/cgroup.procs").write_text(f"{process}\n")
+
+
+def _is_full(group: Path) -> bool:
+    """Return True if ``group`` has as many tasks as it may: the kernel refuses a fork then, but not a move."""
+    try:
+        return int((group / "pids.current").read_text()) >= int((group / "pids.max").read_text())
+    except (FileNotFoundError, ValueError):  # "max"
+        return False
 
 
 def remove_empty_groups(root: Path) -> None:

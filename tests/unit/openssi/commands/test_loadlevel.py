@@ -129,6 +129,12 @@ def test_a_program_from_another_node_is_a_job_of_this_one_and_yields_to_the_othe
     own.write_text(f"1:cpu:/\n0::/{logins}/session-3.scope\n")
     ask(os.getpid(), b"2")
     assert not user.exists()
+    user.mkdir()
+    for name in ("pids.current", "pids.max"):
+        (user / name).write_text("7\n")
+    ask(os.getpid(), b"guest")
+    assert not list(user.glob("job-*"))
+    (user / "pids.max").write_text("max\n")
     ask(os.getpid(), b"guest")
     assert (user / f"job-{os.getpid()}/cgroup.procs").read_text() == f"{os.getpid()}\n"
     assert (user / "memory.max").read_text() == "1000000\n"
