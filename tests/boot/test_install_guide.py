@@ -10,11 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import devices
-from support.publishing import web_server
+from support import devices, started_units
 from support.terminal import on_a_terminal
 from support.tools import needs
-from support.tour import Tour, empty, failed_units, proxy
+from support.tour import UPGRADED, Tour, empty, failed_units, proxy
 from support.waiting import eventually
 
 from openssi.cluster import first_node
@@ -26,9 +25,6 @@ from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(5400)]
-
-_UPGRADED = ("libc6", "libssl3t64", "libsystemd-shared", "libsystemd0", "systemd")
-_DAEMONS = "systemd-journald systemd-udevd systemd-logind dbus ssh openssi-membership"
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +52,14 @@ def test_1_1_debian_13_is_installed_and_nothing_of_the_cluster(walk: Tour) -> No
     assert "dpkg" in packages
     assert [name for name in packages if "openssi" in name] == []
     walk.reached.add("1")
+
+
+def test_for_all_that_this_debian_starts_or_removes_it_is_written_down_on_which_node(
+    project: Project, tmp_path: Path
+) -> None:
+    needs("debugfs")
+    disk = disk_image.make_disk(project, log_to=tmp_path / "disk.log")
+    assert started_units.list_undocumented(started_units.copy_units(disk, tmp_path / "tree")) == set()
 
 
 def test_1_2_the_root_is_ext4_and_boot_a_directory_of_it(walk: Tour) -> None:
@@ -415,18 +419,11 @@ def test_a_network_cut_of_a_minute_is_noticed_and_what_was_written_is_there(walk
     walk.reached.add("cut")
 
 
-def test_an_upgrade_replaces_what_the_daemons_of_node_2_use(walk: Tour, project: Project, tmp_path: Path) -> None:
+def test_an_upgrade_replaces_what_the_daemons_of_node_2_use(walk: Tour, project: Project) -> None:
     walk.needs("cut")
-    running = _daemons_of_node_2(walk)
-    # The same versions once more: every file is replaced, as by an upgrade.
-    for name, deb in project.apt().download(_UPGRADED).items():
-        (tmp_path / f"{name}.deb").symlink_to(deb)
-    with web_server(tmp_path) as uri:
-        url = uri.replace("127.0.0.1", machines.HOST)
-        fetch = f"/usr/lib/apt/apt-helper download-file {url}/$name.deb /root/$name.deb"
-        walk.ok(f"for name in {' '.join(_UPGRADED)}; do {fetch} || break; done >/dev/null 2>&1; ls /root/*.deb")
-    walk.ok("dpkg --install /root/*.deb 2>&1 | tail -n 3; rm /root/*.deb; cd /")
-    assert _daemons_of_node_2(walk) == running
+    running = walk.daemons(2)
+    walk.install_packages(project.apt().download(UPGRADED))  # the same versions once more
+    assert walk.daemons(2) == running
     walk.reached.add("upgrade")
 
 
@@ -434,7 +431,7 @@ def test_an_upgrade_replaces_what_the_daemons_of_node_2_use(walk: Tour, project:
 def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added_and_removed(walk: Tour) -> None:
     walk.needs("upgrade")
     walk.reached.remove("upgrade")  # until the init node is back
-    running = _daemons_of_node_2(walk)
+    running = walk.daemons(2)
     add = f"ssi-addnode --yes --node-number 9 --mac {machines.machine_mac(9)} --boot-protocol P"
     walk.one.send(f"while {add} && ssi-rmnode --yes 9; do echo round $((n+=1)); done\n")
     walk.one.wait(r"^round 2", BOOT_S)  # the third round is under way; the rest holds wherever in it the power fails
@@ -456,7 +453,7 @@ def test_the_power_of_the_init_node_fails_after_an_upgrade_while_nodes_are_added
 
 def test_4_4_a_node_waits_for_the_init_node_that_reboots_and_loses_nothing(walk: Tour) -> None:
     walk.needs("upgrade")
-    running = _daemons_of_node_2(walk)  # they still use the files from before the upgrade
+    running = walk.daemons(2)  # they still use the files from before the upgrade
     written = walk.numbers()
     heard = len(walk.lab.machines[2].text)
     walk.one.send("reboot\n")
@@ -473,21 +470,10 @@ def test_4_4_a_node_waits_for_the_init_node_that_reboots_and_loses_nothing(walk:
 def _expect_node_2_to_go_on(walk: Tour, running: list[str]) -> None:
     """Fail unless its writer and its daemons, which have the process numbers ``running``, go on."""
     walk.goes_on()
-    # Node 2 gives up what it has in memory of its programs, and reads the replaced files again.
-    reclaim = "for slice in /sys/fs/cgroup/*.slice; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
-    walk.ok(f"onnode 2 sh -c '{reclaim}; systemctl --failed --no-legend; busctl list >/dev/null'")
-    assert _daemons_of_node_2(walk) == running
+    walk.drop_programs(2)
+    assert walk.daemons(2) == running
     assert failed_units(walk.ok("onnode 2 systemctl --failed --no-pager | cat")) == 0
     walk.goes_on()
-
-
-def _daemons_of_node_2(walk: Tour) -> list[str]:
-    """Return the process numbers of _DAEMONS there."""
-    numbers = re.findall(
-        r"^MainPID=([1-9]\d*)", walk.ok(f"onnode 2 systemctl show --property=MainPID {_DAEMONS}"), re.M
-    )
-    assert len(numbers) == len(_DAEMONS.split())
-    return numbers
 
 
 def test_4_1_the_server_runs_on_the_interconnect(walk: Tour) -> None:

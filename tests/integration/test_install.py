@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -44,13 +45,16 @@ def test_for_everything_that_systemd_starts_by_itself_it_is_written_down_on_whic
     written = started_units.documented()
     started = started_units.started_by_itself(machine.tree)
     assert len(started) > 50
-    assert started - written.keys() == set()
+    assert started_units.list_undocumented(machine.tree) == set()
     generators = started_units.list_generators(machine.tree)
     masked = started_units.masked_on_a_node(machine.tree, tmp_path)
     assert started & masked == {name for name in started - generators if written[name] == "the init node"}
     # Those are masked by the initrd.
     here = (ROOT / "node/usr/lib/openssi/every-node").read_text().splitlines()
     assert generators - set(here) == {name for name in generators if written[name] == "the init node"}
+    policy = (ROOT / "node/usr/lib/openssi/services").read_text()
+    for name in started_units.list_wanted(machine.tree, started_units.UNSTARTED_TARGETS):
+        assert written[name] == ("every node" if re.search(rf"(?m)^{name} +every", policy) else "the init node")
 
 
 def test_a_confined_program_may_open_its_files_by_context_dependent_links(machine: PackageChroot) -> None:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from openssi.core import run
+from openssi_build.lab import disk_image
 from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
@@ -22,11 +24,12 @@ _TARGETS = (
     "veritysetup",
     "network-online",
 )
+UNSTARTED_TARGETS = ("basic", "remote-fs", "timers")  # by any node
 
 
 def started_by_itself(tree: Path) -> set[str]:
     """Return the units, and the generators, that systemd starts in ``tree`` without being enabled."""
-    return {*_wanted(tree), *_activated(tree), *list_generators(tree)}
+    return {*list_wanted(tree, _TARGETS), *_activated(tree), *list_generators(tree)}
 
 
 def list_generators(tree: Path) -> set[str]:
@@ -34,8 +37,9 @@ def list_generators(tree: Path) -> set[str]:
     return {path.name for path in tree.glob("usr/lib/systemd/system-generators/*")}
 
 
-def _wanted(tree: Path) -> Iterator[str]:
-    for target in _TARGETS:
+def list_wanted(tree: Path, targets: Sequence[str]) -> Iterator[str]:
+    """Yield the units that ``targets`` want in ``tree``."""
+    for target in targets:
         for link in tree.glob(f"*/**/systemd/system/{target}.target.*/*"):
             if link.suffix != ".target":
                 yield link.name
@@ -51,8 +55,33 @@ def _activated(tree: Path) -> Iterator[str]:
                     break
 
 
+def list_removed_paths(tree: Path) -> Iterator[str]:
+    """Yield the path of each line of tmpfiles.d(5) in ``tree`` that removes or replaces something, but for those in memory."""
+    for file in (*tree.glob("usr/lib/tmpfiles.d/*.conf"), *tree.glob("etc/tmpfiles.d/*.conf")):
+        for line in re.findall(r"(?m)^[A-Za-z].*", file.read_text()):
+            kind, path, _, _, _, age, *_ = f"{line} - - - -".split()
+            removes = re.match(r"[rRDFw]|[fLCpcb].*\+", kind) or age != "-"
+            if removes and not re.match(r"/(run|dev|sys|proc|tmp)(/|$)", path):
+                yield path
+
+
+def list_undocumented(tree: Path) -> set[str]:
+    """Return the units, generators and removed paths of ``tree`` for which README.services names no node."""
+    found = {*started_by_itself(tree), *list_wanted(tree, UNSTARTED_TARGETS), *list_removed_paths(tree)}
+    assert found > {"systemd-udevd.service", "fstrim.timer", "/etc/passwd.lock"}
+    return found - documented().keys()
+
+
+def copy_units(disk: Path, tree: Path) -> Path:
+    """Copy what the functions here read from a ``disk`` of the lab to ``tree``, and return that."""
+    for path in ("etc/systemd", "usr/lib/systemd", "usr/lib/tmpfiles.d", "usr/share/dbus-1"):
+        (tree / path).parent.mkdir(parents=True, exist_ok=True)
+        run.run(["debugfs", "-R", f"rdump /{path} {(tree / path).parent}", f"{disk}?offset={disk_image.OFFSET}"])
+    return tree
+
+
 def documented() -> dict[str, str]:
-    """Return the nodes on which each unit and generator runs, by the table in README.services."""
+    """Return the nodes on which each unit and generator runs, and which remove each path, by the tables in README.services."""
     rows = re.findall(r"(?m)^\| (`.*`) \| ([a-z ]+) \|", (ROOT / "docs/README.services.md").read_text())
     return {name: whom for names, whom in rows for name in re.findall(r"`([^`]+)`", names)}
 

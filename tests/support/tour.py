@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,9 +14,12 @@ import pytest
 from openssi_build.lab import machines
 from openssi_build.lab.walk import BOOT_S, Walk
 from support import devices
+from support.publishing import web_server
 from support.servers import listening
 from support.waiting import eventually
 
+UPGRADED = ("libc6", "libssl3t64", "libsystemd-shared", "libsystemd0", "systemd")
+_DAEMONS = "systemd-journald systemd-udevd systemd-logind dbus ssh openssi-membership"
 _WRITER = "i=0; while :; do i=$((i+1)); echo $i >>/srv/numbers; sleep 1; done &"
 # Of units: all but scopes and slices.
 _KINDS = "service,socket,mount,automount,swap,target,device,timer,path"
@@ -73,6 +77,29 @@ class Tour(Walk):
         disks = [path if path.exists() else empty(path, 512 * 2**20) for path in paths]
         disks.sort(key=_has_boot_code, reverse=True)
         return machines.node_command(2, self.lab.switch, extra=devices.disk_words(*disks))
+
+    def install_packages(self, debs: Mapping[str, Path]) -> None:
+        """Fetch ``debs``, by their names, from a web server to the first node, and install them: every file is replaced."""
+        with tempfile.TemporaryDirectory() as directory, web_server(Path(directory)) as uri:
+            for name, deb in debs.items():
+                Path(directory, f"{name}.deb").symlink_to(deb)
+            url = uri.replace("127.0.0.1", machines.HOST)
+            fetch = f"/usr/lib/apt/apt-helper download-file {url}/$name.deb /root/$name.deb"
+            self.ok(f"for name in {' '.join(debs)}; do {fetch} || break; done >/dev/null 2>&1; ls /root/*.deb")
+        self.ok("DEBIAN_FRONTEND=noninteractive dpkg --install /root/*.deb >/root/log 2>&1 || ! tail /root/log")
+        self.ok("rm /root/*.deb; cd /")
+
+    def daemons(self, number: int) -> list[str]:
+        """Return the process numbers of the system's daemons on node ``number``."""
+        output = self.ok(f"onnode {number} systemctl show --property=MainPID {_DAEMONS}")
+        numbers = re.findall(r"^MainPID=([1-9]\d*)", output, re.MULTILINE)
+        assert len(numbers) == len(_DAEMONS.split())
+        return numbers
+
+    def drop_programs(self, number: int) -> None:
+        """Let node ``number`` give up what it has in memory of its programs: it reads their files again."""
+        reclaim = "for slice in /sys/fs/cgroup/*.slice; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
+        self.ok(f"onnode {number} sh -c '{reclaim}; systemctl --failed --no-legend; busctl list >/dev/null'")
 
     def start_writing(self) -> None:
         """Let node 2 write a number a second into a file of the shared root."""
