@@ -125,8 +125,8 @@ def test_a_client_outside_sees_its_export_alone_and_keeps_its_lock_over_a_restar
     nodes.do("! on_network 9 mount -o vers=4.2 10.0.0.100:/etc /seen")
     nodes.do("! on_network 9 mount -o vers=4.2 10.0.0.254:/ /seen")
     assert "etc" in nodes.do("on_network 2 mount -o vers=4.2 10.0.0.254:/ /seen; ls /seen").split()
-    # held by the client while the server is another one
-    nodes.do("exec 4>/home9/lock; flock 4; inside systemctl restart openssi-nfs; cat /home9/file")
+    # held by the client while the server is another one, with another name
+    nodes.do("exec 4>/home9/lock; flock 4; hostname other; inside systemctl restart openssi-nfs; cat /home9/file")
     lock = "import fcntl; fcntl.lockf(open('/home/lock', 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
     assert "BlockingIOError" in nodes.do(f'! inside python3 -c "{lock}" 2>&1')
     nodes.do(f'exec 4>&-; inside python3 -c "{lock}"')
