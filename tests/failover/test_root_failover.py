@@ -146,6 +146,17 @@ class Members(Tour):
         pool = f"onnode init ipvsadm -Ln -t {CVIP}:{PEER_PORT} | grep -c 'Route *1 '"
         self.until(pool, r"^3$", BOOT_S, on=3)
 
+    def roll(self, on: int, numbers: Sequence[int], more: str = "") -> None:
+        """Type the rolling reboot on node ``on``, and switch on each of ``numbers`` when it has ended by itself."""
+        self.lab.machines[on].send(f"ssi-shutdown --rolling -t 1500 {more}\n")
+        for number in numbers:
+            machine = self.lab.machines[number]
+            machine.wait_end(BOOT_S)
+            assert "reboot: Restarting system" in machine.text, machine.log
+            self.switch_on(number, "own")
+        for number in numbers:
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+
     def wait_for_equal_copies(self) -> None:
         """Wait until DRBD has copied what one of the two disks lacks."""
         self.until("ssi-failover --json", r'"other-copy": null', BOOT_S, on=3)
@@ -350,6 +361,16 @@ def test_a_server_that_is_cut_off_resets_itself_before_another_one_serves(member
     assert second.text.count(SERVES) == before
     assert members.server((3 - first, 3)) == 3 - first
     members.come_back_as_a_node(first)
+
+
+def test_all_members_reboot_one_after_the_other_while_the_root_is_written_to(members: Members) -> None:
+    members.needs("started")
+    first = members.server(NUMBERS)
+    members.lab.machines[3].send("(while echo $((n+=1)) >>/srv/numbers && sync /srv/numbers; do sleep 1; done) &\n")
+    members.roll(3, [3 - first, first], "-x 3")
+    assert members.server(NUMBERS) == 3 - first
+    members.goes_on()
+    members.ok("kill %%", on=3)
 
 
 def test_root_failover_is_switched_off(members: Members) -> None:
