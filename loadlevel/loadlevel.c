@@ -8,6 +8,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <link.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -27,7 +28,6 @@
 #define SOCKET "/run/openssi-loadlevel/socket"
 #define ONNODE "/usr/bin/onnode"
 #define MARK "OPENSSI_LOADLEVEL=" /* in the environment of all that a listed program starts */
-#define TABLE 16384               /* bytes, more than PROGRAMS has */
 #define WORDS 1000                /* of the longest command that is moved */
 #define PUBLIC __attribute__((visibility("default")))
 
@@ -51,6 +51,19 @@ static int listed(const char *programs, char sign, const char *name) {
     size_t length = strlen(name);
     for (const char *at = programs; length && (at = strstr(at, name)); at++)
         if (at - programs >= 2 && at[-1] == sign && at[-2] == '\n' && at[length] == '\n') return 1;
+    return 0;
+}
+
+/* As listed(), for the open file ``table``. It is read in small parts that overlap: to map it takes longer. */
+static int listed_in_file(int table, char sign, const char *name) {
+    char part[2 * NAME_MAX + 2];
+    size_t overlap = strlen(name) + 2;
+    for (off_t at = 0; overlap <= NAME_MAX + 2; at += sizeof part - 1 - overlap) {
+        ssize_t length = pread(table, part, sizeof part - 1, at);
+        part[length > 0 ? length : 0] = 0;
+        if (listed(part, sign, name)) return 1;
+        if (length < (ssize_t)sizeof part - 1) break;
+    }
     return 0;
 }
 
@@ -155,16 +168,20 @@ static int send_message(struct message *message) {
 enum { UNLEVELLED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
-static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, const char *programs,
-                                               struct message *message) {
+static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
     char path[1024], network[64] = "";
     if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
-    /* from another network namespace the daemon's answer would not come back */
-    ssize_t length = readlink("/proc/self/ns/net", network, sizeof network - 1);
-    if (length <= 0 || !listed(programs, '=', network)) return HERE;
     while (env && *env)
         if (has_odd_name(*env++)) return HERE;
-    if (!strchr(file, '/') || !can_move(file, argv, programs) || !send_message(message)) return HERE;
+    /* The file is replaced, never changed, and ends within a page, of which the rest is null. */
+    off_t size = lseek(table, 0, SEEK_END);
+    char *programs = size > 0 ? mmap(0, size, PROT_READ, MAP_PRIVATE, table, 0) : MAP_FAILED;
+    if (programs == MAP_FAILED) return HERE;
+    /* from another network namespace the daemon's answer would not come back */
+    int movable = readlink("/proc/self/ns/net", network, sizeof network - 1) > 0 && listed(programs, '=', network) &&
+                  strchr(file, '/') && can_move(file, argv, programs);
+    munmap(programs, size);
+    if (!movable || !send_message(message)) return HERE;
     if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
     strcpy(message->node, "0");
     if (message->pid == ASK_EXEC) send_message(&(struct message){getpid(), "0"});
@@ -179,9 +196,6 @@ static int choose_place(const char *file, int search, list argv, list env, struc
         errno = saved;
         return UNLEVELLED;
     }
-    /* The file is replaced, never changed, and ends within a page, of which the rest is null. */
-    const char *programs = lseek(fd, 0, SEEK_END) > 0 ? mmap(0, TABLE, PROT_READ, MAP_PRIVATE, fd, 0) : MAP_FAILED;
-    close(fd);
     for (list at = env; at && *at; at++) {
         if (!mark && !strncmp(*at, MARK, strlen(MARK))) mark = *at + strlen(MARK);
         /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
@@ -189,19 +203,19 @@ static int choose_place(const char *file, int search, list argv, list env, struc
             !strncmp(*at, "DPKG_FRONTEND_LOCKED=", 21))
             stays = *at;
     }
-    if (programs == MAP_FAILED || getauxval(AT_SECURE)) {
+    if (getauxval(AT_SECURE)) {
         place = UNLEVELLED;
-    } else if (!mark && !listed(programs, '+', self + (*self == '-'))) {
+    } else if (!mark && !listed_in_file(fd, '+', self + (*self == '-'))) {
         /* A listed program has the mark from the beginning: the C library's system() and popen() pass these functions by. */
-        place = listed(programs, '+', last_part(file)) ? HERE : UNLEVELLED;
+        place = listed_in_file(fd, '+', last_part(file)) ? HERE : UNLEVELLED;
     } else if (mark && (!strcmp(mark, "guest") || !strcmp(mark, "here"))) { /* onnode's marks on what it starts for another node, or this one */
         struct message arrival = {getpid(), "0"};
         if (*mark == 'g') strcpy(arrival.node, mark);
         if (message->pid == ASK_EXEC) send_message(&arrival);
-    } else if (!stays && !listed(programs, '-', last_part(file))) {
-        place = ask_place(file, search, argv, env, programs, message);
+    } else if (!stays && !listed_in_file(fd, '-', last_part(file))) {
+        place = ask_place(file, search, argv, env, fd, message);
     }
-    if (programs != MAP_FAILED) munmap((void *)programs, TABLE);
+    close(fd);
     errno = saved;
     return place;
 }

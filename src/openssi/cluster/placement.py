@@ -24,7 +24,7 @@ STAY = "usr/lib/openssi/loadlevel/stay"  # programs of Debian that are never pla
 _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - only compared
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
 _PAGE = 4096
-_LARGEST = 4 * _PAGE - 1  # bytes of the table that the library reads
+_LARGEST = 4 * _PAGE - 1  # bytes of the table: the library searches it at each exec
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,18 @@ LIBRARY = sys.argv[1]
 DIRECTORY = Path("/run/openssi-loadlevel")
 subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
 DIRECTORY.mkdir()
-table = ["+bash-ll", "-sh", "-true", "@/tmp", "@/var/tmp", "@/scratch", f"={Path('/proc/self/ns/net').readlink()}"]
+# "+bash-ll" lies across the end of the first part that the library reads
+table = [
+    f"+{'x' * 250}",
+    f"+{'y' * 252}",
+    "+bash-ll",
+    "-sh",
+    "-true",
+    "@/tmp",
+    "@/var/tmp",
+    "@/scratch",
+    f"={Path('/proc/self/ns/net').readlink()}",
+]
 (DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(str(DIRECTORY / "socket"))
