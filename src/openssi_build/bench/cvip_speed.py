@@ -17,7 +17,7 @@ from openssi_build.upstream.chroot import Chroot
 
 _PACKAGES = ("apache2-utils", "busybox-static", "kmod")
 _MODULES = ("bridge", "ip_vs", "ip_vs_mh", "tcp_diag", "udp_diag", "veth")
-_REQUESTS = 2000
+_REQUESTS = 5000
 _CONNECTIONS = 100
 _POOL_MS = 300.0
 _MOVE_MS = 1500.0
@@ -60,14 +60,25 @@ def measure_cvip(project: Project) -> list[BenchRow]:
             return [_measure_requests(machine), *_measure_pools(machine), *_measure_takeover(machine)]
 
 
-def _measure_requests(machine: Machine, *, times: int = 3) -> BenchRow:
-    """Return the milliseconds of an http request, against the same table made by ipvsadm(8), without any daemon."""
+def _measure_requests(machine: Machine, *, times: int = 2) -> BenchRow:
+    """Return the processor's milliseconds for an http request, against the same table made by ipvsadm(8), without any daemon.
+
+    They count all that the machine does meanwhile, but not its waits for the host.
+    """
     spent: dict[str, list[float]] = {way: [] for way in _WAYS}
-    for way in [*_WAYS] * times:
-        report = machine.output(f"{_WAYS[way]}; on 9 ab -q -n {_REQUESTS} http://10.0.0.100/number", _PATIENCE_S)
-        spent[way].append(1000 / float(re.findall(r"Requests per second: +([\d.]+)", report)[0]))
-    theirs, ours = map(statistics.median, spent.values())
-    return BenchRow("an http request", ours, "the same table by hand", theirs, "ms", 1 / 0.98)
+    requests = (
+        f"cat /proc/uptime; on 9 ab -q -c 16 -n {_REQUESTS} http://10.0.0.100/number >/dev/null && cat /proc/uptime"
+    )
+    # Each round leaves closed connections in the kernel, which make the next one slower: both ways are as often early as late.
+    present = "ours"
+    for way in ["ours", "by hand", "by hand", "ours"] * times:
+        if way != present:
+            machine.output(_WAYS[present := way], _PATIENCE_S)
+        times_s = re.findall(r"(?m)^([\d.]+) ([\d.]+)$", machine.output(requests, _PATIENCE_S))
+        before, after = (float(up) - float(idle) for up, idle in times_s)
+        spent[way].append(1000 * (after - before) / _REQUESTS)
+    theirs, ours = map(statistics.mean, spent.values())
+    return BenchRow("an http request, processor", ours, "the same table by hand", theirs, "ms", 1 / 0.98)
 
 
 def _measure_pools(machine: Machine, *, times: int = 200) -> list[BenchRow]:
