@@ -43,6 +43,7 @@ class CvipNode:
         )
         self._reports = open_ports.PortReports(number)
         self._settings_seen = 0
+        self._first_client_port = first_client_port()
         self._pings = ServerPings()
         self._ping_due = 0.0
         self._servers: list[str] = []  # whom the director pings
@@ -52,7 +53,7 @@ class CvipNode:
         self._card: str | None = ""  # in the CVIP's network
         self._connected = False  # that card: clients get their answers through it
         self._directs = False  # the kernel has the table
-        self._shares: virtual_server.Shares = {}  # of which it was made
+        self._shares: cvip_state.Shares = {}  # of which it was made
         self._full_look_due = time.monotonic()
         # From then on the director does without nodes that are up and have reported nothing.
         self._silence_counts = time.monotonic() + open_ports.STALE_S
@@ -119,7 +120,7 @@ class CvipNode:
     def _report(self, datagrams: NodeDatagrams, ports: open_ports.OpenPorts) -> bool:
         """Report those of the open ``ports`` that this node serves at the CVIP; return True if they, or the members, have changed."""
         self._settings_seen += self._settings.follow()
-        balances, first = self._settings.content.balances, first_client_port()
+        balances, first = self._settings.content.balances, self._first_client_port
         served = open_ports.OpenPorts(port for port in ports if self._connected and balances(port, self._number, first))
         return self._members.follow() | self._reports.report_ports(datagrams, served, self._settings_seen)
 
@@ -141,7 +142,8 @@ class CvipNode:
 
     def _follow(self, cluster: configuration.Cluster) -> None:
         """Save the pools if they have changed, and make the kernel follow them."""
-        self._settings.read_again()  # to open a file is to see its changes; NFS may answer stat from its cache for a minute
+        self._settings_seen += self._settings.follow(opening=True)
+        self._first_client_port = first_client_port()
         now = time.monotonic()
         # It has waited for the root, as all others have: their last reports are old.
         if now > self._full_look_due + open_ports.STALE_S / 2:

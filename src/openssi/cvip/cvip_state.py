@@ -13,7 +13,6 @@ from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
 from openssi.cvip.open_ports import OpenPorts
 from openssi.cvip.port_weights import CvipSettings
-from openssi.cvip.virtual_server import Share, Shares
 
 FILE = "run/ssi/cvip.json"
 Pools = dict[Port, dict[int, int]]  # the weight of each node that listens; 0: it gets no new connections
@@ -27,6 +26,17 @@ class CvipState:
     address: str
     director: int
     pools: Pools = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Share:
+    """What a server is to have: ``weight`` for new connections; while that is 0, the places in the kernel's table that ``reserved`` gives."""
+
+    weight: int
+    reserved: int
+
+
+Shares = Mapping[Port, Mapping[str, Share]]  # by the server's address
 
 
 def director_number(cluster: Cluster) -> int:

@@ -17,15 +17,25 @@ class FollowedFile(Generic[_Content]):
     def __init__(self, path: Path, read: Callable[[], _Content], first: _Content, say: Callable[[str], None]) -> None:
         self._path, self._read, self._say = path, read, say
         self._seen: tuple[int, int, int] | None = None
+        self._bytes: bytes | None = None
         self._fault = ""
         self.content = first
 
-    def follow(self) -> bool:
-        """Read the file if it is another one than the last time, and return True then."""
-        if self._identify() in (None, self._seen):
+    def follow(self, *, opening: bool = False) -> bool:
+        """Read the file if it is another one than the last time, and return True then.
+
+        NFS may answer stat from its cache for a minute. With ``opening`` the bytes are compared, too: an open sees each change.
+        """
+        if self._identify() in (None, self._seen) and not (opening and self._read_bytes() != self._bytes):
             return False
         self.read_again()
         return True
+
+    def _read_bytes(self) -> bytes | None:
+        try:
+            return self._path.read_bytes()
+        except OSError:
+            return None
 
     def _identify(self) -> tuple[int, int, int] | None:
         try:
@@ -36,7 +46,7 @@ class FollowedFile(Generic[_Content]):
 
     def read_again(self) -> None:
         """Read the content again; print an error in it once."""
-        self._seen = self._identify()
+        self._bytes, self._seen = self._read_bytes(), self._identify()
         try:
             self.content = self._read()
             self._fault = ""

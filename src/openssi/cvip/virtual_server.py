@@ -8,12 +8,13 @@ same table, and sends the packets of open connections where the old one did, onc
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.core import run
 from openssi.core.listening_sockets import Port
+from openssi.cvip.cvip_state import Share, Shares
 from openssi.cvip.port_weights import NFS
 
 _TABLE = "proc/net/ip_vs"
@@ -37,16 +38,7 @@ class RealServer:
     connections: int = 0
 
 
-@dataclass(frozen=True)
-class Share:
-    """What a server is to have: ``weight`` for new connections; while that is 0, the places in the table that ``reserved`` gives."""
-
-    weight: int
-    reserved: int
-
-
 Table = dict[Port, dict[str, RealServer]]  # by the server's address
-Shares = Mapping[Port, Mapping[str, Share]]
 
 
 def parse_table(text: str, address: str) -> Table:
@@ -83,18 +75,18 @@ def plan_rules(address: str, table: Table, shares: Shares, living: Collection[st
     rules = []
     for port in dict.fromkeys([*shares, *table]):
         service = f"{_PROTOCOL_OPTIONS[port.protocol]} {address}:{port.number}"
-        present, wanted = table.get(port, {}), dict(shares.get(port, {}))
+        present, targets = table.get(port, {}), dict(shares.get(port, {}))
         for server in [server for server, old in present.items() if old.connections]:
             if server in living:
-                wanted.setdefault(server, Share(0, 0))
+                targets.setdefault(server, Share(0, 0))
             else:
-                wanted.pop(server, None)
-        if not wanted:
+                targets.pop(server, None)
+        if not targets:
             rules.append(f"-D {service}")
             continue
         if port not in table:
             rules.append(f"-A {service} {_SERVICE_OPTIONS[port.protocol]}")
-        for server, share in wanted.items():
+        for server, share in targets.items():
             real = f"{service} -r {server}:{port.number} -g -w"
             # The kernel does not show for which weight it keeps places.
             unsure = share.reserved and not share.weight and share != last.get(port, {}).get(server)
@@ -102,7 +94,7 @@ def plan_rules(address: str, table: Table, shares: Shares, living: Collection[st
                 rules.append(f"{'-e' if server in present else '-a'} {real} {share.weight or share.reserved}")
                 if share.reserved and not share.weight:
                     rules.append(f"-e {real} 0")
-        rules += [f"-d {service} -r {server}:{port.number}" for server in present if server not in wanted]
+        rules += [f"-d {service} -r {server}:{port.number}" for server in present if server not in targets]
     return rules
 
 

@@ -10,10 +10,9 @@ from support.commands import run_command
 
 from openssi.core.listening_sockets import Port
 from openssi.cvip import cvip_state, original_settings, port_weights
-from openssi.cvip.cvip_state import CvipState, plan_pools
+from openssi.cvip.cvip_state import CvipState, Share, plan_pools
 from openssi.cvip.open_ports import decode_ports, encode_ports
 from openssi.cvip.port_weights import CvipSettings, PortWeight
-from openssi.cvip.virtual_server import Share
 
 HTTP, DNS = Port("tcp", 80), Port("udp", 53)
 STATE = CvipState("192.0.2.100", 1, {HTTP: {1: 1, 2: 2, 3: 0}, DNS: {2: 1}})

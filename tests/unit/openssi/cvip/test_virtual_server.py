@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from openssi.core.listening_sockets import Port
-from openssi.cvip.virtual_server import RealServer, Share, parse_table, plan_rules
+from openssi.cvip.cvip_state import Share
+from openssi.cvip.virtual_server import RealServer, parse_table, plan_rules
 
 CVIP = "10.0.0.100"
 HTTP, DNS = Port("tcp", 80), Port("udp", 53)
