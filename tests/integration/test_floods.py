@@ -22,21 +22,27 @@ ip link set lo up
 ip link add eth1 type veth peer name eth2
 for card in eth1 eth2; do ip link set $card up; done
 for address in 1 2 254; do ip address add 10.0.0.$address/24 brd + dev eth1; done
+ip address add fd00::1/64 dev eth1 nodad
 /usr/lib/openssi/guard-ports
 grep '^d ' /tmpfiles.conf | while read -r _ path mode _; do install -d -m "$mode" "$path"; done
 start() { name=$1; shift; "$@" >>"/$name.log" 2>&1 & daemons="$daemons $name=$!"; }
-start membership serf agent -profile=wan -node=1 -bind=10.0.0.1:7946
-start membership serf agent -profile=wan -node=2 -bind=10.0.0.2:7946 -rpc-addr=127.0.0.1:7374 -retry-join=10.0.0.1
+key=$(serf keygen)
+start membership serf agent -encrypt="$key" -profile=wan -node=1 -bind=10.0.0.1:7946
+start membership serf agent -encrypt="$key" -profile=wan -node=2 -bind=10.0.0.2:7946 -rpc-addr=127.0.0.1:7374 -retry-join=10.0.0.1
 start loads env PYTHONPATH=/src python3 -c 'from openssi.commands import exchange_loads; exchange_loads.main([])'
-start dnsmasq dnsmasq --no-daemon --port=0 --interface=eth1 --dhcp-range=10.0.0.128,10.0.0.131 --dhcp-leasefile=/leases
+start dnsmasq dnsmasq --no-daemon --port=0 --interface=eth1 --dhcp-range=10.0.0.128,10.0.0.131 --dhcp-leasefile=/leases \
+    --dhcp-authoritative --no-ping
 start httpd busybox httpd -f -p 10.0.0.1:338 -h /etc
-fetch() { busybox wget -q -O /dev/null http://10.0.0.1:338/clustertab; }
+# in the place of nfsd
+busybox httpd -f -p 10.0.0.254:2049 -h /etc & root_server=$!
+fetch() { busybox wget -q -O /dev/null http://10.0.0.1:338/clustertab http://10.0.0.254:2049/clustertab; }
 until [ "$(serf members -status=alive | wc -l)" = 2 ] && [ -s /run/ssi/loads.json ] && fetch; do sleep 0.1; done
 runuser -u nobody -- python3 /flood.py "$0" >/reached || echo "the flood has failed" >>/reached
 fetch || echo "httpd does not answer" >>/reached
+busybox udhcpc -i eth2 -B -f -n -q -t 10 -s /bin/true >&2 || echo "a new machine gets no lease" >>/reached
 pids=$(echo "$daemons" | sed 's/[a-z]*=//g')
 for daemon in $daemons; do sed -n "s/^VmHWM:/${daemon%=*}/p" "/proc/${daemon#*=}/status"; done
-kill $pids
+kill $pids $root_server
 """
 _UNITS = {
     "membership": "node/usr/lib/systemd/system/openssi-membership.service",

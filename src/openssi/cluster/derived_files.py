@@ -61,6 +61,7 @@ def port_rules(addresses: Sequence[str], service: str, interconnect: str) -> str
     """Return nft(8) rules: nodes at ``addresses`` alone reach a membership agent, the interconnect alone the root's server.
 
     On a node, only root reaches an agent and the servers of root and boot images: nfsd closes the oldest of too many connections.
+    dnsmasq takes DHCP for any destination; a DHCP client that is not root, such as systemd-networkd, sends from port 68.
     The kernel itself takes packets for the service address from every card.
     """
     return (
@@ -74,6 +75,9 @@ table inet openssi {{
         meta l4proto {{ tcp, udp }} th dport 7946 meta skuid != 0 reject
         ip daddr {service} tcp dport 2049 meta skuid != 0 reject with tcp reset
         ip daddr {interconnect} tcp dport {HTTP_PORT} meta skuid != 0 reject with tcp reset
+        udp dport 67 udp sport >= 1024 meta skuid != 0 reject
+        ip daddr {interconnect} udp dport 69 meta skuid != 0 reject
+        ip6 daddr {{ fd00::/8, fe80::/10 }} udp dport 69 meta skuid != 0 reject
     }}
     chain input {{
         type filter hook input priority filter;

@@ -1,6 +1,6 @@
 """A user who floods the daemons of his node with all that he can send, and with processes and open files: flood.py SECONDS.
 
-Prints each port that took a connection or a datagram for an agent, and each directory of the node's state that took a file.
+Prints each port that took a connection or a datagram for an agent or the boot server, and each directory of the node's state that took a file.
 """
 
 from __future__ import annotations
@@ -15,8 +15,18 @@ from functools import cache
 from pathlib import Path
 
 STREAMS = [("127.0.0.1", 7373), ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.254", 2049), ("10.0.0.1", 338)]
-DISCOVER = bytes([1, 1, 6, 0, 0, 0, 0, 0, 0, 0, 0x80, 0]) + bytes(224) + bytes([99, 130, 83, 99, 53, 1, 1, 255])
-DATAGRAMS = [("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.255", 799), ("10.0.0.1", 799), ("10.0.0.255", 67)]
+LOADS = 799  # takes every datagram, and looks at the sender's port
+DATAGRAMS = [
+    ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.255", LOADS), ("10.0.0.1", LOADS),
+    ("10.0.0.255", 67), ("127.0.0.1", 67), ("10.0.0.1", 69), ("fd00::1", 69),
+]  # fmt: skip
+
+
+def forge_request() -> bytes:
+    """Return the DHCPREQUEST of a made-up card for one of the four addresses of the pool (RFC 2131)."""
+    mac = b"\x02" + os.urandom(5)
+    head = bytes([1, 1, 6, 0, 0, 0, 0, 0, 0, 0, 0x80, 0]) + bytes(16) + mac.ljust(208, b"\0")
+    return head + bytes([99, 130, 83, 99, 53, 1, 3, 50, 4, 10, 0, 0, 128 + mac[5] % 4, 255])
 
 
 @cache
@@ -34,6 +44,7 @@ def main(seconds: float) -> None:
         os.fork()
     sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    sender6 = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
     kept: list[object] = []
     rounds = 0
     while not rounds or time.monotonic() < end:
@@ -54,8 +65,9 @@ def main(seconds: float) -> None:
                 )  # the head of a map that is said to have two thousand million keys
         for place in DATAGRAMS:
             with suppress(OSError):
-                sender.sendto(DISCOVER if place[1] == 67 else os.urandom(1200), place)
-                if place[1] == 7946:
+                datagram = forge_request() if place[1] == 67 else os.urandom(1200)
+                (sender6 if ":" in place[0] else sender).sendto(datagram, place)
+                if place[1] != LOADS:
                     report(place)
         with suppress(OSError):
             if os.fork() == 0:
