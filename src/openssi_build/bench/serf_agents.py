@@ -36,7 +36,7 @@ def agent_configuration(number: int, key: str, keyring: str, script: str) -> dic
     values = {
         "number": str(number),
         "address": agent_address(number),
-        "key": key,
+        "password": key,
         "role": "init" if number == 1 else "node",
         "state": "UP",
         "boot": f"{number:08x}",

@@ -34,3 +34,7 @@ def test_an_agent_starts_with_all_keys_of_the_cluster_and_nobody_else_can_read_t
     assert json.loads(keyring.read_text()) == ["new=", "old+/="]
     assert [path.stat().st_mode & 0o777 for path in (configuration, keyring)] == [0o600, 0o600]
     assert settings["retry_join"] == ["10.0.0.1"]
+    # Clients send the password to whoever listens on the agent's port.
+    run.output(argv, timeout=PATIENCE_S)
+    assert json.loads(configuration.read_text())["rpc_auth"] != settings["rpc_auth"]
+    assert len(settings["rpc_auth"]) >= 32
