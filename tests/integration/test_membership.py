@@ -74,6 +74,30 @@ def test_an_agent_answers_root_and_nodes_alone(cache: Path, load: str) -> None:
     assert output.split() == ["reached", "refused"] * 6
 
 
+# Root connects to a user's servers. A socket belongs to the user who made it.
+_IMPOSTOR = """
+import os, socket
+for place in ("127.0.0.1", 7373), ("10.0.0.254", 2049), ("10.0.0.1", 2049):
+    os.seteuid(65534)
+    server = socket.create_server(place)
+    os.seteuid(0)
+    try:
+        socket.create_connection(place, timeout=2)
+        print("reached")
+    except TimeoutError:
+        print("silent")
+"""
+
+
+def test_a_user_does_not_answer_for_the_agent_or_the_server_of_the_root(cache: Path) -> None:
+    needs("mmdebstrap")
+    script = 'ip link set lo up; ip address add 10.0.0.1/24 dev lo; nft --file /rules; python3 -c "$0"'
+    with chroot.Chroot(small_base(cache)) as session:
+        (session.path / "rules").write_text(_RULES)
+        output = session.output(["sh", "-ec", script, _IMPOSTOR], timeout=1800).decode()
+    assert output.split() == ["silent", "silent", "reached"]
+
+
 def test_agents_find_each_other_again_after_a_restart_and_with_a_new_key(cache: Path, tmp_path: Path) -> None:
     needs("unshare", "ip", "mmdebstrap")
     with chroot.Chroot(small_base(cache)) as session:

@@ -62,6 +62,7 @@ def port_rules(addresses: Sequence[str], service: str, interconnect: str) -> str
 
     On a node, only root reaches an agent and the servers of root and boot images: nfsd closes the oldest of too many connections.
     dnsmasq takes DHCP for any destination; a DHCP client that is not root, such as systemd-networkd, sends from port 68.
+    No user answers for the two servers whose clients cannot check them. skuid matches no socket of the kernel.
     The kernel itself takes packets for the service address from every card.
     """
     return (
@@ -78,6 +79,8 @@ table inet openssi {{
         udp dport 67 udp sport >= 1024 meta skuid != 0 reject
         ip daddr {interconnect} udp dport 69 meta skuid != 0 reject
         ip6 daddr {{ fd00::/8, fe80::/10 }} udp dport 69 meta skuid != 0 reject
+        ip saddr 127.0.0.1 tcp sport 7373 meta skuid != 0 drop
+        ip saddr {service} tcp sport 2049 meta skuid != 0 drop
     }}
     chain input {{
         type filter hook input priority filter;
