@@ -26,6 +26,14 @@ def key(tmp_path: Path) -> Path:
     return tmp_path / "key"
 
 
+def _planned(root: Path) -> str:
+    """Return sshd_config with our settings, but for the one that sshd does not know on a Debian 12."""
+    ours = first_node_plan.sshd_text(root, "10.0.0.0/24")
+    if "persourcepenalties" not in health.sshd_settings("10.0.0.2", f"HostKey {root}/key\n"):
+        ours = ours.replace("PerSourcePenaltyExemptList", "#")
+    return obstacles.planned_sshd_config(root, ours)
+
+
 @pytest.mark.parametrize(
     ("configuration", "texts"),
     [
@@ -53,7 +61,7 @@ def test_hardening_that_keeps_the_nodes_out_is_named(
 ) -> None:
     (tmp_path / "etc/ssh").mkdir(parents=True)
     (tmp_path / "etc/ssh/sshd_config").write_text(f"HostKey {key}\n{configuration}\n")
-    planned = obstacles.planned_sshd_config(tmp_path, first_node_plan.sshd_text(tmp_path, "10.0.0.0/24"))
+    planned = _planned(tmp_path)
     problems = health.ssh_problems(health.sshd_settings("10.0.0.2", planned), "10.0.0.2")
     assert [problem.text for problem in problems] == texts
 
@@ -69,9 +77,19 @@ def test_where_root_may_not_log_in_the_nodes_alone_are_let_in(
     (tmp_path / "etc/ssh/sshd_config").write_text(
         f"HostKey {key}\n{INCLUDE}PermitRootLogin {value}\nMatch User bob\nPermitRootLogin yes\n"
     )
-    planned = obstacles.planned_sshd_config(tmp_path, first_node_plan.sshd_text(tmp_path, "10.0.0.0/24"))
+    planned = _planned(tmp_path)
     settings = health.sshd_settings("10.0.0.2", planned).splitlines()
     assert {"permitrootlogin without-password", f"authenticationmethods {methods}"} <= set(settings)
     assert "permitrootlogin " + value.strip('"').replace("prohibit", "without") in health.sshd_settings(
         "192.0.2.1", planned
     )
+
+
+@pytest.mark.parametrize(("line", "kept"), [("", ""), ("PerSourcePenaltyExemptList 192.0.2.0/24", ",192.0.2.0/24")])
+def test_failed_logins_lock_no_node_out(tmp_path: Path, line: str, kept: str) -> None:
+    ours = tmp_path / first_node_plan.SSHD
+    ours.parent.mkdir(parents=True)
+    (tmp_path / "etc/ssh/sshd_config").write_text(f"{INCLUDE}{line}\n")
+    for _ in range(2):
+        ours.write_text(first_node_plan.sshd_text(tmp_path, "10.0.0.0/24"))
+        assert f"\nPerSourcePenaltyExemptList 10.0.0.0/24{kept}\n" in ours.read_text().partition("Match")[0]

@@ -284,10 +284,13 @@ def sshd_text(root: Path, network: str) -> str:
     If the administrator of the tree ``root`` gives root a shell from nowhere, the nodes alone are let in.
     """
     root_login = "  PermitRootLogin prohibit-password\n"
-    if _refuses_root(root):
+    exempt = ",".join(filter(None, [network, _read_sshd_setting(root, "PerSourcePenaltyExemptList")]))
+    if _read_sshd_setting(root, "PermitRootLogin") in ("no", "forced-commands-only"):
         root_login = f"Match Address {network} User root\n{root_login}  AuthenticationMethods hostbased\n"
     return _NOTICE + (
         "UseDNS no\n"
+        # a penalty is for an address: one user's failed logins would lock out all on his node
+        f"PerSourcePenaltyExemptList {exempt}\n"
         # the environment of onnode's caller; here it adds to Debian's AcceptEnv lines, in a Match it would replace them
         "AcceptEnv OPENSSI_ENVIRONMENT\n"
         f"Match Address {network}\n"
@@ -301,13 +304,14 @@ def sshd_text(root: Path, network: str) -> str:
     )
 
 
-def _refuses_root(root: Path) -> bool:
-    """Return True if the sshd_config(5) of the tree ``root`` gives root no shell: PermitRootLogin no or forced-commands-only."""
-    for path in (*sorted((root / "etc/ssh/sshd_config.d").glob("*.conf")), root / "etc/ssh/sshd_config"):
+def _read_sshd_setting(root: Path, keyword: str) -> str:
+    """Return the administrator's value of ``keyword`` in the sshd_config(5) of the tree ``root``; "" when there is none."""
+    included = set((root / "etc/ssh/sshd_config.d").glob("*.conf")) - {root / SSHD}
+    for path in (*sorted(included), root / "etc/ssh/sshd_config"):
         for_all = re.split(r"(?mi)^\s*Match\s", derived_files.read_text_or_empty(path))[0]
-        if setting := re.search(r"(?mi)^\s*PermitRootLogin[ \t=]+(\S+)", for_all):
-            return setting[1].lower().strip('"') in ("no", "forced-commands-only")  # the first one counts
-    return False
+        if setting := re.search(rf"(?mi)^\s*{keyword}[ \t=]+(\S+)", for_all):
+            return setting[1].lower().strip('"')  # the first one counts
+    return ""
 
 
 def chrony_server_text(network: str, service: str) -> str:
