@@ -3,7 +3,7 @@
 
 wait_to_be_added() {
     entry=ssi/01-$(echo "$mac" | tr : -)
-    # A name for this machine that no other can know: the lease has it, and ssi-addnode shows it.
+    # The lease has the code, and ssi-addnode shows it. Others hear it, too: it counts only together with the hardware address.
     read -r code </proc/sys/kernel/random/uuid
     code=${code%%-*}
     code=${code%????}

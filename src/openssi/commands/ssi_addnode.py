@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
@@ -78,6 +78,8 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
             return 1
     else:
         request = _request(cluster, options)
+        if options.mac == "waiting":
+            _print_code(request.nodename, request.mac, _read_codes(cluster))
     if options.dry_run:
         node = node_requests.check_request(cluster, request)
         print("\n".join(differences.add_difference(cluster, {node: request.nodename})))
@@ -96,11 +98,10 @@ def _add_listed(cluster: Cluster, listed: Sequence[ListedNode], options: argpars
     requests = node_lists.complete_requests(cluster, listed, options.boot_protocol or "P")
     added = node_requests.check_requests(cluster, requests)
     names = {node: request.nodename for node, request in zip(added, requests, strict=True)}
-    codes = {lease.mac: lease.code for lease in waiting_machines(cluster)}
+    codes = _read_codes(cluster)
     for node, name in names.items():
         if options.all_waiting or codes.get(node.mac):
-            code = f"code {codes[node.mac]}" if codes.get(node.mac) else "no code yet"
-            print(f"{name}: {node.mac} shows {code} on its console")
+            _print_code(name, node.mac, codes)
     if options.dry_run:
         print("\n".join(differences.add_difference(cluster, names)))
         return 0
@@ -115,6 +116,15 @@ def _add_listed(cluster: Cluster, listed: Sequence[ListedNode], options: argpars
     for node in nodes.add_nodes(cluster.root, requests, print):
         print(f"node {node.number} ({names[node]}) is in the cluster: {node.mac} boots as {node.ip}")
     return 0
+
+
+def _read_codes(cluster: Cluster) -> dict[str, str]:
+    return {lease.mac: lease.code for lease in waiting_machines(cluster)}
+
+
+def _print_code(name: str, mac: str, codes: Mapping[str, str]) -> None:
+    code = f"code {codes[mac]}" if codes.get(mac) else "no code yet"
+    print(f"{name}: {mac} shows {code} on its console")
 
 
 def waiting_machines(cluster: Cluster) -> list[DhcpLease]:

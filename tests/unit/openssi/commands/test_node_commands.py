@@ -154,6 +154,15 @@ def test_all_that_wait_are_shown_with_the_codes_of_their_consoles(
     ]
 
 
+@pytest.mark.parametrize("words", [["--dry-run"], []])
+def test_the_one_that_waits_is_shown_with_its_hardware_address_and_code(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], words: list[str]
+) -> None:
+    (tree / dhcp.LEASES).write_text(f"4000000000 {mac(7)} 10.0.0.207 code-4711 *\n")
+    assert invoke(monkeypatch, ssi_addnode, "--mac", "waiting", *words) == 0
+    assert capsys.readouterr().out.splitlines()[0] == f"node3: {mac(7)} shows code 4711 on its console"
+
+
 def test_a_full_cluster_is_added_at_once(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     rack = tree / "rack"
     rack.write_text("".join(f"{number} {mac(number)}\n" for number in range(3, 126)))
