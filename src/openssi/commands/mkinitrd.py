@@ -79,8 +79,9 @@ def _make_all(options: argparse.Namespace, root: Path) -> int:
     """
     status = 0
     for version, output, configuration in installed_images.list_images(root):
+        replacement = options.config if configuration == root / installed_images.CONFIGURATION else None
         try:
-            _make(options, root, find_kernel_modules(root, version), output, options.config or configuration)
+            _make(options, root, find_kernel_modules(root, version), output, replacement or configuration)
         except (Error, OSError) as problem:
             reason = file_error(problem) if isinstance(problem, OSError) else problem
             state = "not changed" if output.exists() else "not made"
@@ -102,7 +103,7 @@ def _settings(options: argparse.Namespace, configuration: Path) -> ImageSettings
     return settings._replace(
         strict=options.strict or settings.strict,
         microcode=tuple(options.microcode) or settings.microcode,
-        overlays=tuple(options.overlay) or settings.overlays,
+        overlays=(*settings.overlays, *options.overlay),
     )
 
 

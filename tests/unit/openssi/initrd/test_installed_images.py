@@ -240,3 +240,24 @@ def test_dkms_makes_images_again_after_the_command_that_an_administrator_gave_it
     command = run.output(["sh", "-euc", script, "sh", configuration, own], timeout=60).decode()
     assert command.startswith(f"{own or ':'}; ")
     assert command.count("|| /usr/lib/openssi/renew-initrds") == 1
+
+
+def configure_failover(top: Path) -> Path:
+    """Write the members' configuration as ssi-failover does, and return the path of their image."""
+    own = top / "etc/mkinitrd/failover"
+    write(own / "overlays.d/layer", cpio.pack_cpio([cpio.file_entry("layer", b"HA")], date=0))
+    write(own / "modules.d/failover", "r8169\n")
+    for name in ("modules", "mkinitrd.conf"):
+        (own / name).symlink_to(f"../{name}")
+    return image_path(top, f"{VERSION}@failover")
+
+
+@pytest.mark.parametrize(("option", "path"), [("--overlay", "more.cpio"), ("--config", "etc/mkinitrd")])
+def test_no_option_removes_the_ha_layer(option: str, path: str, top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    image = configure_failover(top)
+    image.touch()
+    write(top / "more.cpio", cpio.pack_cpio([cpio.file_entry("more", b"")], date=0))
+    assert run_command("mkinitrd", ["--all", option, str(top / path)], monkeypatch) == 0
+    files = files_of(image.read_bytes())
+    assert "layer" in files
+    assert ("more" in files) == (option == "--overlay")
