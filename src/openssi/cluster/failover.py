@@ -17,6 +17,7 @@ from openssi.cluster import (
     failover_settings,
     fstab,
     interfaces,
+    kernel_choice,
     moved_filesystems,
     power_control,
     remote_commands,
@@ -34,7 +35,7 @@ from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
 from openssi.initrd import codecs, cpio, failover_layer, installed_images
 
-CONFIGURATION = installed_images.CONFIGURATION / failover_settings.VARIANT
+CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
 _GRUB, _GRUB_ASIDE = Path("boot/grub"), Path("boot/grub-without-failover")
 _DRIVERS = "/usr/lib/openssi/failover-drivers"
@@ -195,9 +196,12 @@ def _image_changes(root: Path, drivers: Sequence[str]) -> Iterator[Change]:
 
 
 def make_images(root: Path) -> None:
-    """Make the members' image of each kernel that has an image for nodes."""
-    for version, path, directory in list(installed_images.list_images(root)):
-        if directory == root / installed_images.CONFIGURATION:
+    """Make the members' image of each kernel that has their drivers; Error if the kernel of all nodes lacks one."""
+    images = list(installed_images.list_images(root))
+    versions = {version for version, _, directory in images if directory == root / CONFIGURATION}
+    versions.add(kernel_choice.read_kernel_settings(root).all.version)
+    for version, path, directory in images:
+        if directory == root / installed_images.CONFIGURATION and version in versions:
             run.run(
                 [
                     "mkinitrd",

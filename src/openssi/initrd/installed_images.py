@@ -16,6 +16,7 @@ from openssi.kernel.firmware import firmware_directories
 from openssi.kernel.modules import Modules, find_kernel_modules
 
 CONFIGURATION = Path("etc/mkinitrd")
+MEMBERS_CONFIGURATION = CONFIGURATION / "failover"  # written by ssi-failover
 _PARTS = Path("usr/share/openssi/initrd")
 _CACHE = Path("var/cache/openssi/initrd")
 _SHOWN = 3  # names of changed files in a line
@@ -39,7 +40,7 @@ def list_images(root: Path) -> Iterator[tuple[str, Path, Path]]:
     """Yield kernel version, image and configuration directory of each image that this machine should have.
 
     These are the images of the kernels in /boot whose modules are there, and second ones that were made from
-    /etc/mkinitrd/NAME, VERSION@NAME.
+    /etc/mkinitrd/NAME, VERSION@NAME. With root failover, each kernel that has the members' drivers has their image too.
     """
     for kernel in sorted((root / "boot").glob("vmlinuz-*")):
         version = kernel.name.removeprefix("vmlinuz-")
@@ -50,6 +51,21 @@ def list_images(root: Path) -> Iterator[tuple[str, Path, Path]]:
                 configuration = root / CONFIGURATION / second.name.partition("@")[2]
                 if (configuration / "modules").exists():
                     yield version, second, configuration
+            members_image = image_path(root, f"{version}@{MEMBERS_CONFIGURATION.name}")
+            if not members_image.exists() and _suits_members(root, version):
+                yield version, members_image, root / MEMBERS_CONFIGURATION
+
+
+def _suits_members(root: Path, version: str) -> bool:
+    """Return True if root failover is configured, unless kernel ``version`` lacks a driver of its members."""
+    path = root / MEMBERS_CONFIGURATION / "modules"
+    if not path.exists():
+        return False
+    try:
+        drivers.choose_drivers(drivers.read_driver_list(path), find_kernel_modules(root, version))
+    except (Error, OSError) as problem:
+        return not isinstance(problem, drivers.UnknownDriverError)  # others are reported when the image is made
+    return True
 
 
 def pack_image(root: Path, kernel: Modules, configuration: Path, settings: ImageSettings) -> PackedImage:

@@ -261,3 +261,12 @@ def test_no_option_removes_the_ha_layer(option: str, path: str, top: Path, monke
     files = files_of(image.read_bytes())
     assert "layer" in files
     assert ("more" in files) == (option == "--overlay")
+
+
+def test_each_kernel_with_the_members_drivers_gets_their_image(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    image = configure_failover(top)
+    initrd_tree.add_kernel(top, "6.12.0-cloud-amd64", without="r8169")
+    assert any(line.startswith(f"/boot/{image.name}: missing") for line in list_image_problems(top))
+    assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
+    assert list((top / "boot").glob("*@failover")) == [image]
+    assert list(list_image_problems(top)) == []
