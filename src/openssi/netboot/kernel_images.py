@@ -110,9 +110,11 @@ def put_image_first(images: Sequence[Image], name: str) -> list[Image]:
     """Return ``images`` with the one called ``name`` first, as the menus have them; raises Error if there is none."""
     first = [image for image in images if image.name == name]
     if not first:
+        version, _, variant = name.partition("@")
+        options = f"-d /etc/mkinitrd/{variant} -o /boot/{INITRD}{name} " if variant else ""
         choices = ", ".join(image.name for image in images)
         raise Error(
             f"kernel {name}: not in /boot with an initrd for nodes (there are: {choices})",
-            hint=f"mkinitrd {name.partition('@')[0]} makes it; ssi-kernel set chooses another",
+            hint=f"mkinitrd {options}{version} makes it; ssi-kernel set chooses another",
         )
     return [*first, *(image for image in images if image.name != name)]

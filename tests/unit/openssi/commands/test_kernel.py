@@ -310,3 +310,14 @@ def test_a_serial_console_that_loaders_do_not_reach_is_taken_with_a_warning(port
     lines = run(f"ssi-kernel set --arguments console={port},115200")
     assert sum(line.startswith(f"warning: console={port}: boot loaders reach ttyS0 to") for line in lines) == count
     assert run("ssi-ksync --quiet") == []
+
+
+def test_the_hint_for_a_missing_second_image_makes_that_image(
+    cluster_tree: Path, run: Run, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    image = cluster_tree / f"boot/openssi-initrd.img-{FIRST}@big"
+    image.touch()
+    run(f"ssi-kernel set {FIRST}@big")
+    image.unlink()
+    assert run_command("ssi-ksync", [], monkeypatch) == 1
+    assert f"mkinitrd -d /etc/mkinitrd/big -o /boot/{image.name} {FIRST} makes it" in capsys.readouterr().err
