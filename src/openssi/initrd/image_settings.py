@@ -23,10 +23,13 @@ class ImageSettings(NamedTuple):
 def read_image_settings(directory: Path) -> ImageSettings:
     """Return the settings of mkinitrd.conf in ``directory``, the defaults without that file; raises Error naming a wrong key.
 
-    The archives in overlays.d are appended too, sorted by name.
+    The archives in overlays.d are appended too, sorted by name. If the file is a symbolic link, those beside its target come first.
     """
-    settings = _read_file((directory / FILE).resolve())
-    more = sorted(str(path) for path in (directory / "overlays.d").glob("*") if not files.is_left_over(path))
+    file = directory / FILE
+    settings = _read_file(file.resolve())
+    parents = [(directory / file.readlink()).parent.resolve(), directory] if file.is_symlink() else [directory]
+    archives = (path for parent in dict.fromkeys(parents) for path in sorted((parent / "overlays.d").glob("*")))
+    more = [str(path) for path in archives if not files.is_left_over(path)]
     return settings._replace(overlays=(*settings.overlays, *more))
 
 

@@ -270,3 +270,12 @@ def test_each_kernel_with_the_members_drivers_gets_their_image(top: Path, monkey
     assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
     assert list((top / "boot").glob("*@failover")) == [image]
     assert list(list_image_problems(top)) == []
+
+
+def test_members_get_the_common_overlays_before_the_ha_layer(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    image = configure_failover(top)
+    entries = [cpio.file_entry(name, b"common") for name in ("layer", "more")]
+    write(top / "etc/mkinitrd/overlays.d/site", cpio.pack_cpio(entries, date=0))
+    assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
+    files = files_of(image.read_bytes())
+    assert (files["more"], files["layer"]) == (b"common", b"HA")
