@@ -25,7 +25,7 @@ class SelectedModules(NamedTuple):
 
 
 def select_modules(kernel: Modules, chosen: ChosenDrivers, information: ModinfoCache) -> SelectedModules:
-    """Return the modules of ``kernel`` in the image for ``chosen``; raises Error if the list keeps out one that another needs."""
+    """Return the modules of ``kernel`` in the image for ``chosen``; raises Error if the list keeps out one that is needed."""
     why: dict[str, str] = {}
     requests = [
         *((name, "the driver list") for name in chosen.modules),
@@ -56,6 +56,9 @@ def _add_partners(kernel: Modules, chosen: ChosenDrivers, information: ModinfoCa
 
 
 def _refuse_missing(kernel: Modules, chosen: ChosenDrivers, modules: Iterable[str]) -> None:
+    for name in BASE:
+        if name != _VLANS and (where := chosen.excluded.get(name)):
+            raise Error(f"{where}: '{name}' is kept out, but every image needs it", hint="change or remove the line")
     for name in modules:
         for file in kernel.dependencies[name][1]:
             if where := chosen.excluded.get(needed := normalize_module_name(file)):

@@ -279,3 +279,10 @@ def test_members_get_the_common_overlays_before_the_ha_layer(top: Path, monkeypa
     assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
     files = files_of(image.read_bytes())
     assert (files["more"], files["layer"]) == (b"common", b"HA")
+
+
+@pytest.mark.parametrize("line", ["!nfsv4", "!nfs*"])
+def test_the_filesystem_of_the_root_cannot_be_kept_out(line: str, top: Path) -> None:
+    write(top / "etc/mkinitrd/modules", f"e1000\n{line}\n")
+    (problem,) = list_image_problems(top)
+    assert "modules:2: 'nfsv4' is kept out, but every image needs it" in problem
