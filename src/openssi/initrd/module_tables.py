@@ -54,7 +54,13 @@ def format_aliases(kernel: Modules, aliases: Mapping[str, Sequence[str]]) -> str
 
 def format_settings(kernel: Modules, names: Collection[str], options: Mapping[str, Sequence[str]]) -> str:
     """Return the lines of modprobe.d for the modules ``names``: the kernel's configuration, then ``options`` of the list."""
-    lines = [f"alias {_without_ranges(pattern)} {module}" for pattern, module in kernel.own_aliases if module in names]
+    lines = [
+        f"alias {_without_ranges(pattern)} {module}"
+        for pattern, name in kernel.own_aliases
+        if name in names
+        for module in reversed(_with_softdeps(kernel, name))
+        if module in names
+    ]
     lines += [f"blacklist {name}" for name in sorted(kernel.blacklist.intersection(names))]
     lines += [" ".join(words) for words in kernel.configuration
               if words[0] == "options" and len(words) > 2 and normalize_module_name(words[1]) in names]  # fmt: skip

@@ -71,3 +71,10 @@ def test_a_listed_module_with_options_does_not_wait_for_a_device(kernel: Modules
 @pytest.mark.parametrize("alias", ["dmi*:rvn*nVIDIA*:rn*FN68PT*:", "input:b*v*p*e*-e*", "vfio_pci:v*d*sv*"])
 def test_a_board_an_input_device_and_a_virtual_machine_load_no_module(alias: str, kernel: Modules) -> None:
     assert list(module_tables.always_loaded(kernel, ChosenDrivers(("r8168",)), {"r8168": [alias]})) == ["r8168"]
+
+
+def test_an_alias_of_modprobe_d_loads_the_softdeps_that_the_image_has(kernel: Modules) -> None:
+    configured = Modules(kernel.directory, [["alias", "pci:v1d3*", "r8169"]])
+    text = module_tables.format_settings(configured, ["libphy", "realtek", "r8169"], {})
+    assert text == "alias pci:v1d3* r8169\nalias pci:v1d3* realtek\n"
+    assert module_tables.format_settings(configured, ["libphy", "r8169"], {}) == "alias pci:v1d3* r8169\n"
