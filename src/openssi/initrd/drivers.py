@@ -89,6 +89,7 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
     notes: list[str] = []
     excluded = _excluded(requests, kernel)
     for request in requests:
+        _check_mark(request)
         if request.mark == "!":
             continue
         name = RENAMED.get(request.name, request.name)
@@ -104,6 +105,7 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
                 raise
             lacking.append(request.name)
             continue
+        _check_options(request)
         if not modules:
             builtin.append(name)
             notes.append(f"{request.where}: '{name}' is built into kernel {kernel.version}")
@@ -123,6 +125,24 @@ def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> Chosen
     if lacking:
         notes.append(f"optional, and not in kernel {kernel.version}: {', '.join(lacking)}")
     return ChosenDrivers(tuple(module_names), options, tuple(builtin), excluded, tuple(notes))
+
+
+def _check_mark(request: DriverRequest) -> None:
+    word = request.mark + request.name
+    if len(request.mark) > 1 or not word.strip("?!"):
+        raise Error(f"{request.where}: '{word}': expected one mark and a name", hint="write ?NAME or !NAME")
+    if request.mark == "!" and request.options:
+        raise Error(f"{request.where}: expected nothing after '{word}'", hint="write one driver a line")
+
+
+def _check_options(request: DriverRequest) -> None:
+    """Raise Error for a word that is neither NAME nor NAME=VALUE, as in a line of lsmod or dmesg."""
+    unquoted = "".join(" ".join(request.options).split('"')[::2])
+    for word in unquoted.split():
+        if not re.fullmatch(r"[\w.-]+=.*|[A-Za-z_][\w-]*", word):
+            raise Error(
+                f"{request.where}: '{word}' is not an option", hint=f"write {request.name} alone, or with NAME=VALUE"
+            )
 
 
 def _options(request: DriverRequest, kernel: Modules) -> tuple[str, ...]:

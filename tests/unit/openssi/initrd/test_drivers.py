@@ -95,3 +95,23 @@ def test_the_files_beside_the_list_are_read_in_order(tmp_path: Path) -> None:
     assert [wish.name for wish in drivers.read_driver_list(tmp_path / "modules")] == ["a", "b", "c"]
     with pytest.raises(Error, match="no such file"):
         drivers.read_driver_list(tmp_path / "none")
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("?!e1000", "expected one mark"),
+        ("! e1000", "expected one mark"),
+        ("!e1000 r8169", "expected nothing after '!e1000'"),
+        ("e1000   159744  0", "'159744' is not an option"),
+        ("e1000 0000:00:03.0 eth0: Intel(R) PRO/1000", "'0000:00:03.0' is not an option"),
+    ],
+)
+def test_a_malformed_line_is_refused(text: str, message: str, kernel: Modules) -> None:
+    with pytest.raises(Error, match=f"modules:1: .*{message}"):
+        _choose(text, kernel)
+
+
+def test_an_option_may_be_a_flag_begin_with_a_digit_or_have_a_quoted_value(kernel: Modules) -> None:
+    options = 'debug 11n_disable=1 dyndbg="file x.c +p"'
+    assert " ".join(_choose(f"e1000 {options}", kernel).options["e1000"]) == options
