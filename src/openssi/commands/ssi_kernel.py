@@ -12,6 +12,7 @@ from openssi.cluster import (
     configuration,
     derived_files,
     differences,
+    failover_settings,
     kernel_choice,
     localboot,
     node_sets,
@@ -88,10 +89,12 @@ def _changed_settings(cluster: Cluster, options: argparse.Namespace) -> KernelSe
     if options.action == "back":
         return settings.changed(kernel_choice.go_back(settings, packages))
     own = dict(settings.node)
-    numbers = [str(number) for number in _netbooted_nodes(cluster, options)]
+    numbers = [str(number) for number in _chosen_nodes(cluster, options)]
     if options.action == "reset":
         return settings.changed(KernelChoices(settings.all, {n: own[n] for n in own if n not in numbers}))
     kernel = kernel_choice.parse_kernel_choice(options.kernel, images, packages) if options.kernel else None
+    if kernel:
+        _require_bootable(cluster, numbers, kernel)
     if not options.nodes:
         choices = KernelChoices(_merged(settings.all, kernel, options.arguments), own)
         return settings.changed(kernel_choice.without_trials(choices) if kernel else choices)
@@ -106,10 +109,22 @@ def _merged(old: KernelChoice, kernel: KernelChoice | None, arguments: str | Non
         raise Error(str(problem)) from None
 
 
-def _netbooted_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:
-    """Return the chosen nodes without the init node; raises Error when none is left."""
+def _require_bootable(cluster: Cluster, numbers: Sequence[str], choice: KernelChoice) -> None:
+    """Raise Error for the image of the members of root failover, and for another second image on one of them."""
+    variant, hint = choice.kernel.partition("@")[2], f"choose {choice.version}"
+    if variant == failover_settings.VARIANT:
+        raise Error(
+            f"kernel {choice.kernel}: only for members of root failover, which take it by themselves", hint=hint
+        )
+    for number in numbers:
+        if variant and failover_settings.takes_part(cluster.root, cluster.node(int(number))):
+            raise Error(f"node {number}: a member of root failover boots only the image with the HA layer", hint=hint)
+
+
+def _chosen_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:
+    """Return the chosen nodes without an init node that boots from the root's disk; raises Error when none is left."""
     selection = node_sets.choose_nodes(cluster, options.nodes, options.exclude, [])
-    first = cluster.init_node.number
+    first = None if failover_settings.takes_part(cluster.root, cluster.init_node) else cluster.init_node.number
     if selection == [first]:
         hint = "GRUB_DEFAULT in /etc/default/grub chooses its kernel"
         raise Error(f"node {first}: the init node; it boots from its own disk, by Debian's GRUB", hint=hint)

@@ -321,3 +321,26 @@ def test_the_hint_for_a_missing_second_image_makes_that_image(
     image.unlink()
     assert run_command("ssi-ksync", [], monkeypatch) == 1
     assert f"mkinitrd -d /etc/mkinitrd/big -o /boot/{image.name} {FIRST} makes it" in capsys.readouterr().err
+
+
+def test_with_root_failover_the_init_node_has_a_choice_too(cluster_tree: Path, device: Path, run: Run) -> None:
+    (cluster_tree / failover_settings.SETTINGS).write_text('device = "UUID=1"\n')
+    install(cluster_tree, NEW)
+    run(f"ssi-kernel set -w 1-2 {NEW}")
+    assert f"{NEW}  node 1, node 2" in run("ssi-kernel")
+    run("ssi-kernel reset -w 1")
+    assert f"{NEW}  node 2" in run("ssi-kernel")
+
+
+@pytest.mark.parametrize(("nodes", "variant"), [(["-w", "2"], "test"), ([], "failover")])
+def test_an_image_that_the_nodes_cannot_boot_is_refused(
+    nodes: list[str],
+    variant: str,
+    cluster_tree: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    (cluster_tree / failover_settings.SETTINGS).write_text('device = "UUID=1"\nwitnesses = [2]\n')
+    (cluster_tree / f"boot/openssi-initrd.img-{FIRST}@{variant}").touch()
+    assert run_command("ssi-kernel", ["set", *nodes, f"{FIRST}@{variant}"], monkeypatch) == 1
+    assert f"(choose {FIRST})" in capsys.readouterr().err
