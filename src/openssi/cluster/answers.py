@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
 from openssi.cluster import clustertab
-from openssi.cluster.configuration import check_interconnect_address, check_kernel_arguments
+from openssi.cluster.configuration import check_interconnect_address, check_new_arguments
 from openssi.cluster.interfaces import Interface
 from openssi.core import config
 from openssi.core.addresses import parse_ipv4, parse_mac
@@ -215,5 +215,5 @@ def _complete(answers: Answers, nics: Sequence[Interface], resolve: Mapping[str,
         failover=bool(answers.root_failover),
         service_address=service_address,
         pool=parse_pool(answers.pool or default_pool(nic, service_address), nic, service_address),
-        kernel_arguments=check_kernel_arguments(answers.kernel_arguments or ""),
+        kernel_arguments=check_new_arguments(answers.kernel_arguments or ""),
     )

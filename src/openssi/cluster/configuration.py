@@ -35,6 +35,7 @@ OWN_DIRECTORIES = ("var/lib/systemd", "var/lib/nfs", "var/lib/serf", "var/lib/ch
 TEMPORARY = "var/tmp"
 _HOSTS = "etc/hosts"
 _MTUS = range(68, 65536)  # RFC 2132, 5.1
+_NUMERIC_ARGUMENTS = {"ssi.mtu": _MTUS, "ssi.vlan": range(1, 4095)}  # IEEE 802.1Q
 # Kernel arguments go into TOML, boot menus and shell lines unquoted: no character that is special in any of them.
 _ARGUMENTS = re.compile(r"[A-Za-z0-9_.,:=/@+ -]*")
 
@@ -93,6 +94,19 @@ def check_kernel_arguments(text: str) -> str:
     """Return ``text`` if it can be given to a kernel in every boot menu; ValueError otherwise."""
     if not _ARGUMENTS.fullmatch(text):
         raise ValueError(f"kernel arguments '{text}': expected words without quotes or shell characters")
+    return text
+
+
+def check_new_arguments(text: str) -> str:
+    """Return the kernel arguments ``text`` if boot menus and the initrd accept them; ValueError otherwise."""
+    for word in check_kernel_arguments(text).split():
+        name, _, value = word.partition("=")
+        if name in ("ssi.node", "ssi.ip"):
+            raise ValueError(f"kernel argument '{word}': each node has its own, from /{TABLE}; leave it out")
+        allowed = _NUMERIC_ARGUMENTS.get(name)
+        # An empty value cancels an earlier one.
+        if allowed and value and not (value.isdecimal() and int(value) in allowed):
+            raise ValueError(f"kernel argument '{word}': expected a number from {allowed[0]} to {allowed[-1]}")
     return text
 
 

@@ -104,7 +104,8 @@ def _changed_settings(cluster: Cluster, options: argparse.Namespace) -> KernelSe
 
 def _merged(old: KernelChoice, kernel: KernelChoice | None, arguments: str | None) -> KernelChoice:
     try:
-        return replace(kernel or old, arguments=old.arguments if arguments is None else " ".join(arguments.split()))
+        text = old.arguments if arguments is None else configuration.check_new_arguments(" ".join(arguments.split()))
+        return replace(kernel or old, arguments=text)
     except ValueError as problem:
         raise Error(str(problem)) from None
 

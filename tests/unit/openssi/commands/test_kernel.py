@@ -344,3 +344,15 @@ def test_an_image_that_the_nodes_cannot_boot_is_refused(
     (cluster_tree / f"boot/openssi-initrd.img-{FIRST}@{variant}").touch()
     assert run_command("ssi-kernel", ["set", *nodes, f"{FIRST}@{variant}"], monkeypatch) == 1
     assert f"(choose {FIRST})" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "word", ["ssi.mtu=9k", "ssi.mtu=9", "ssi.vlan=eth0.7", "ssi.vlan=4095", "ssi.node=3", "ssi.ip=dhcp"]
+)
+def test_an_argument_that_stops_nodes_is_refused(
+    word: str, run: Run, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_command("ssi-kernel", ["set", "--arguments", f"quiet {word}"], monkeypatch) == 1
+    assert f"kernel argument '{word}': " in capsys.readouterr().err
+    for valid in ("ssi.vlan=7", "ssi.vlan=", "ssi.mtu=9000"):
+        run(f"ssi-kernel set --arguments {valid}")
