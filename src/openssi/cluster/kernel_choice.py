@@ -144,7 +144,7 @@ def current_settings(cluster: Cluster, images: Sequence[KernelImage]) -> KernelS
 
     The kernel of each chosen package is the one that it has installed, once that has an image. Nodes that left the
     cluster are dropped. Without settings, the package with the shortest name is chosen, Debian's plain kernel, else the
-    newest image. An image of a chosen kernel may be gone: see require_images().
+    newest image. An image of a chosen kernel may be gone.
     """
     settings = read_kernel_settings(cluster.root)
     packages = read_package_kernels(cluster.root)
@@ -159,13 +159,6 @@ def current_settings(cluster: Cluster, images: Sequence[KernelImage]) -> KernelS
     present = {number: choice for number, choice in settings.node.items() if number in numbers}
     own = {number: _followed(choice, served) for number, choice in present.items()}
     return replace(settings, node=present).changed(KernelChoices(common, own))
-
-
-def require_images(settings: KernelSettings, images: Sequence[KernelImage]) -> None:
-    """Raise Error when /boot has no image of a chosen kernel."""
-    for _, choice in settings.tables():
-        if choice.kernel:
-            put_image_first(images, choice.kernel)
 
 
 def _followed(choice: KernelChoice, served: Mapping[str, str]) -> KernelChoice:

@@ -136,11 +136,17 @@ def _chosen_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:
 
 def _list(cluster: Cluster, *, as_json: bool) -> None:
     """Print each kernel with the nodes that boot it, and the arguments."""
-    images = kernel_images.find_kernel_images(cluster.root)
+    try:
+        images = kernel_images.find_kernel_images(cluster.root)
+    except Error:
+        if not kernel_choice.read_kernel_settings(cluster.root).all.kernel:
+            raise
+        images = []
     settings = kernel_choice.current_settings(cluster, images)
-    kernel_choice.require_images(settings, images)
+    present = [image.name for image in images]
+    chosen_names = [choice.kernel for _, choice in settings.tables() if choice.kernel]
     followed = {choice.kernel: choice.package for _, choice in settings.tables() if choice.package}
-    kernels = {image.name: _users(settings, image.name) for image in images}
+    kernels = {name: _users(settings, name) for name in (*present, *chosen_names)}
     for node in cluster.nodes:
         if (old := localboot.read_outdated_kernel(cluster, node)) in kernels:
             kernels[old].append(f"node {node.number} (on its boot device, which ssi-ksync updates when the node is up)")
@@ -151,7 +157,8 @@ def _list(cluster: Cluster, *, as_json: bool) -> None:
     width = max(len(name) for name in kernels)
     for name, users in kernels.items():
         package = f"  (follows {followed[name]})" if name in followed else ""
-        print(f"{name.ljust(width)}  {', '.join(users)}{package}".rstrip())
+        missing = "" if name in present else "  (no boot image)"
+        print(f"{name.ljust(width)}  {', '.join(users)}{package}{missing}".rstrip())
     common = f"{derived_files.boot_network(cluster).arguments} {settings.all.arguments}".strip()
     print(f"arguments of all nodes: {common or 'none'}")
     for number, choice in settings.node.items():

@@ -356,3 +356,11 @@ def test_an_argument_that_stops_nodes_is_refused(
     assert f"kernel argument '{word}': " in capsys.readouterr().err
     for valid in ("ssi.vlan=7", "ssi.vlan=", "ssi.mtu=9000"):
         run(f"ssi-kernel set --arguments {valid}")
+
+
+@pytest.mark.parametrize("others", [[NEW], []])
+def test_a_chosen_kernel_without_an_image_is_listed(others: list[str], cluster_tree: Path, run: Run) -> None:
+    install(cluster_tree, *others)
+    (cluster_tree / f"boot/openssi-initrd.img-{FIRST}").unlink()
+    assert f"{FIRST}  all nodes  (no boot image)" in run("ssi-kernel")
+    assert json.loads(run("ssi-kernel --json")[0])["kernels"][FIRST] == ["all nodes"]

@@ -206,7 +206,7 @@ TABLE: list[tuple[str, Prepare, int, str]] = [
     ("cluster", binary_table, 1, "etc/clustertab: not UTF-8: byte 0 (restore it from a backup, or correct that line)"),
     ("ssi-addnode --mac 52:54:00:00:00:03", torn_settings, 1, "cluster/etc/cluster.toml: not TOML: Invalid value (at line 1, column 16) (correct that place)"),
     ("ssi-ksync --check", unknown_setting, 1, "cluster/etc/cluster.toml: unknown key 'colour'"),
-    ("ssi-kernel", kernel_is_gone, 1, "kernel 6.12.0: not in /boot with an initrd for nodes (there are: 6.12.1-amd64) (mkinitrd 6.12.0 makes it; ssi-kernel set chooses another)"),
+    ("ssi-ksync", kernel_is_gone, 1, "kernel 6.12.0: not in /boot with an initrd for nodes (there are: 6.12.1-amd64) (mkinitrd 6.12.0 makes it; ssi-kernel set chooses another)"),
     ("ssi-service set cron every --dry-run", bad_services, 1, "/etc/openssi/services: line 1: 'cron.service': expected UNIT SCOPE"),
     ("ssi-service set cron every", bad_services, 1, "/etc/openssi/services: line 1: 'cron.service': expected UNIT SCOPE"),
     ("ssi-service", services_is_directory, 1, "etc/openssi/services: Is a directory"),
