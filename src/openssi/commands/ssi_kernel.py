@@ -123,9 +123,11 @@ def _require_bootable(cluster: Cluster, numbers: Sequence[str], choice: KernelCh
 
 
 def _chosen_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:
-    """Return the chosen nodes without an init node that boots from the root's disk; raises Error when none is left."""
+    """Return the chosen nodes, for set without an init node that boots from the root's disk; raises Error when none is left."""
     selection = node_sets.choose_nodes(cluster, options.nodes, options.exclude, [])
-    first = None if failover_settings.takes_part(cluster.root, cluster.init_node) else cluster.init_node.number
+    # Its choice may be left from a time with root failover.
+    with_init_node = options.action == "reset" or failover_settings.takes_part(cluster.root, cluster.init_node)
+    first = None if with_init_node else cluster.init_node.number
     if selection == [first]:
         hint = "GRUB_DEFAULT in /etc/default/grub chooses its kernel"
         raise Error(f"node {first}: the init node; it boots from its own disk, by Debian's GRUB", hint=hint)

@@ -364,3 +364,10 @@ def test_a_chosen_kernel_without_an_image_is_listed(others: list[str], cluster_t
     (cluster_tree / f"boot/openssi-initrd.img-{FIRST}").unlink()
     assert f"{FIRST}  all nodes  (no boot image)" in run("ssi-kernel")
     assert json.loads(run("ssi-kernel --json")[0])["kernels"][FIRST] == ["all nodes"]
+
+
+def test_the_choice_of_the_init_node_can_be_reset_after_root_failover(cluster_tree: Path, run: Run) -> None:
+    with (cluster_tree / "cluster/etc/kernels.toml").open("a") as settings:
+        settings.write(f'[node.1]\nkernel = "{FIRST}"\n')
+    run("ssi-kernel reset -w 1")
+    assert f"{FIRST}  all nodes" in run("ssi-kernel")
