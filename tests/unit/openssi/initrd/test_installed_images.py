@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -286,3 +287,14 @@ def test_the_filesystem_of_the_root_cannot_be_kept_out(line: str, top: Path) -> 
     write(top / "etc/mkinitrd/modules", f"e1000\n{line}\n")
     (problem,) = list_image_problems(top)
     assert "modules:2: 'nfsv4' is kept out, but every image needs it" in problem
+
+
+def test_the_command_spends_no_time_on_collecting_its_imports() -> None:
+    script = (
+        "import atexit, gc, sys; sys.path.insert(0, sys.argv.pop()); "
+        "atexit.register(lambda: print(gc.get_freeze_count() > 5000)); exec(open(sys.argv.pop()).read())"
+    )
+    output = run.output(
+        [sys.executable, "-B", "-c", script, "--version", ROOT / "sbin/mkinitrd", ROOT / "src"], timeout=60
+    )
+    assert output.endswith(b"True\n")
