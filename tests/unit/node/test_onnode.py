@@ -179,15 +179,15 @@ def test_a_placed_program_leaves_the_list_of_a_loop_alone(environment: dict[str,
     assert not (tmp_path / "calls").exists()
 
 
-def test_make_sees_at_once_what_a_placed_program_has_written(onnode: Run, tmp_path: Path) -> None:
+def test_make_sees_at_once_what_a_placed_program_has_written(onnode: Run, tree: Path, tmp_path: Path) -> None:
     # An NFS client answers stat from its cache unless it is asked not to.
     words = ["touch", "it's new", "-r", "/"]
-    (tmp_path / "stat").write_text(
+    (tree / "usr/bin").mkdir(parents=True)
+    (tree / "usr/bin/stat").write_text(
         f'#!/bin/sh\n[ ! -e "{tmp_path}/it\'s new" ] || printf "%s\\n" "$@" >"{tmp_path}/asked"\n'
     )
-    (tmp_path / "stat").chmod(0o755)
-    given = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    assert onnode("--or-here", "2", *words, env=given).returncode == 0
+    (tree / "usr/bin/stat").chmod(0o755)
+    assert onnode("--or-here", "2", *words).returncode == 0
     assert (tmp_path / "asked").read_text().split("\n")[:-1] == ["--cached=never", "--", ".", "touch", "it's new", "/"]
 
 

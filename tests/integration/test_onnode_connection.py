@@ -1,0 +1,64 @@
+"""onnode over an open connection to a real sshd, which ssh starts at the other end of a pipe."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from support.tools import ROOT, needs
+from support.waiting import PATIENCE_S
+
+pytestmark = pytest.mark.integration
+
+ONNODE = ROOT / "bin/onnode"
+PLACED = f"{ONNODE} --or-here 2"
+
+
+@pytest.fixture
+def tree(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """The root of a node, and the working directory; its name is short enough for a socket."""
+    needs("ssh", "/usr/sbin/sshd")
+    if os.getuid() == 0:
+        Path("/run/sshd").mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory() as name:
+        root = Path(name)
+        for directory in ("etc", "usr/lib/openssi", "run/ssi/connections", f"run/user/{os.getuid()}"):
+            (root / directory).mkdir(parents=True)
+        (root / "etc/clustertab").write_text("2 127.0.0.2\n")
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", root / "key"], check=True)
+        (root / "sshd_config").write_text(
+            f"HostKey {root}/key\nAuthorizedKeysFile {root}/key.pub\nStrictModes no\nAcceptEnv OPENSSI_ENVIRONMENT\n"
+        )
+        (root / "usr/lib/openssi/ssh_config").write_text(
+            f"ProxyCommand /usr/sbin/sshd -i -f {root}/sshd_config 2>/dev/null\nIdentityFile {root}/key\n"
+            "PreferredAuthentications publickey\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n"
+            + (ROOT / "node/usr/lib/openssi/ssh_config").read_text()
+        )
+        monkeypatch.setenv("OPENSSI_ROOT", name)
+        monkeypatch.setenv("OPENSSI_LOADLEVEL", "1")
+        monkeypatch.chdir(root)
+        yield root
+        for connection in root.rglob("onnode-*"):
+            subprocess.run(["ssh", "-q", "-S", connection, "-O", "exit", "127.0.0.2"])
+
+
+def _run(line: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ["sh", "-c", line], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_S
+    )
+
+
+def test_the_caller_s_path_is_for_the_command_alone(tree: Path) -> None:
+    (tree / "ssh").symlink_to("/bin/false")
+    for _ in ("new connection", "open connection"):
+        result = _run(f"PATH={tree} {PLACED} /bin/sh -c 'echo $OPENSSI_LOADLEVEL $PATH'")
+        assert (result.stdout, result.stderr) == (f"guest {tree}\n", "")
+
+
+def test_the_nice_value_is_kept_with_any_path(tree: Path) -> None:
+    _run(f"{PLACED} true")
+    assert _run(f"nice -n 19 env PATH={tree} {PLACED} /usr/bin/nice").stdout == "19\n"
