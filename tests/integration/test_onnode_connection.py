@@ -62,3 +62,27 @@ def test_the_caller_s_path_is_for_the_command_alone(tree: Path) -> None:
 def test_the_nice_value_is_kept_with_any_path(tree: Path) -> None:
     _run(f"{PLACED} true")
     assert _run(f"nice -n 19 env PATH={tree} {PLACED} /usr/bin/nice").stdout == "19\n"
+
+
+@pytest.mark.usefixtures("tree")
+@pytest.mark.parametrize("command", [f"{PLACED} echo lost", f"{ONNODE} 2 echo lost", f"{PLACED} yes"])
+def test_output_that_can_t_be_written_is_a_failure(command: str) -> None:
+    result = _run(f"LC_ALL=C {command} >/dev/full")
+    assert result.returncode == 255
+    assert "No space left on device" in result.stderr
+
+
+def test_a_command_that_writes_to_a_file_has_its_input_and_exit_status(tree: Path) -> None:
+    assert _run(f"echo through | {ONNODE} 2 sh -c 'cat; exit 7' >log").returncode == 7
+    assert (tree / "log").read_text() == "through\n"
+
+
+def test_output_after_a_signal_reaches_the_file(tree: Path) -> None:
+    script = 'trap "echo last; exit 42" TERM; echo ready >&2; read -r line'
+    line = f"exec {PLACED} sh -c '{script}' >log"
+    with subprocess.Popen(["sh", "-c", line], stdin=subprocess.PIPE, stderr=subprocess.PIPE) as call:
+        assert call.stderr is not None
+        assert call.stderr.readline() == b"ready\n"
+        call.terminate()
+        assert call.wait(PATIENCE_S) == 42
+    assert (tree / "log").read_text() == "last\n"
