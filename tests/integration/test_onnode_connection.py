@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -86,3 +87,19 @@ def test_output_after_a_signal_reaches_the_file(tree: Path) -> None:
         call.terminate()
         assert call.wait(PATIENCE_S) == 42
     assert (tree / "log").read_text() == "last\n"
+
+
+@pytest.mark.usefixtures("tree")
+@pytest.mark.parametrize("output", ["", ">log"])
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGINT, signal.SIGTERM])
+def test_a_job_outlives_a_signal_that_it_ignores(number: signal.Signals, output: str) -> None:
+    _run(f"{PLACED} true")
+    line = f"trap '' {number:d}; exec {PLACED} sh -c 'echo ready >&2; cat; exit 7' {output}"
+    with subprocess.Popen(
+        ["sh", "-c", line], stdin=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True
+    ) as call:
+        assert call.stderr is not None
+        assert call.stderr.readline() == b"ready\n"
+        os.killpg(call.pid, number)
+        call.communicate(timeout=PATIENCE_S)
+    assert call.returncode == 7
