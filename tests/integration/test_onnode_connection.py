@@ -103,3 +103,8 @@ def test_a_job_outlives_a_signal_that_it_ignores(number: signal.Signals, output:
         os.killpg(call.pid, number)
         call.communicate(timeout=PATIENCE_S)
     assert call.returncode == 7
+
+
+def test_output_and_errors_in_one_file_keep_their_order(tree: Path) -> None:
+    _run(f"{PLACED} sh -c 'for line in $(seq 200); do echo out; echo error >&2; done' >log 2>&1")
+    assert (tree / "log").read_text().split() == ["out", "error"] * 200
