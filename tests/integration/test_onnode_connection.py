@@ -108,3 +108,11 @@ def test_a_job_outlives_a_signal_that_it_ignores(number: signal.Signals, output:
 def test_output_and_errors_in_one_file_keep_their_order(tree: Path) -> None:
     _run(f"{PLACED} sh -c 'for line in $(seq 200); do echo out; echo error >&2; done' >log 2>&1")
     assert (tree / "log").read_text().split() == ["out", "error"] * 200
+
+
+@pytest.mark.usefixtures("tree")
+def test_a_placed_program_does_not_get_unset_variables_back_from_the_login() -> None:
+    result = _run(
+        f"env -u HOME -u USER -u SHELL LOGNAME=mine {PLACED} printenv HOME USER SHELL LOGNAME OPENSSI_LOADLEVEL"
+    )
+    assert result.stdout == "mine\nguest\n"
