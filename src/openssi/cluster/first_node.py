@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from openssi.cluster import cdsl, configuration
+from openssi.cluster import cdsl, configuration, fstab
 from openssi.cluster.answers import CheckedAnswers
 from openssi.cluster.changes import CommandChange, apply_changes
 from openssi.cluster.first_node_plan import plan_first_node
@@ -78,7 +78,8 @@ def _restore_cdsls(root: Path, journal: Journal, say: Callable[[str], None]) -> 
 def _stop_services(say: Callable[[str], None]) -> None:
     """Stop our units on the live system, and unmount the node's own directories."""
     commands = [["systemctl", "stop", "openssi-*"]] if Path("/run/systemd/system").is_dir() else []
-    commands += [["umount", "--lazy", point] for point in node_mount_points(Path("/proc/self/mountinfo").read_text())]
+    mountinfo = Path("/proc/self/mountinfo").read_bytes().decode(errors="replace")
+    commands += [["umount", "--lazy", point] for point in node_mount_points(mountinfo)]
     for argv in commands:
         try:
             run.run(argv, timeout=run.PATIENCE_S)
@@ -89,8 +90,8 @@ def _stop_services(say: Callable[[str], None]) -> None:
 
 def node_mount_points(mountinfo: str) -> list[str]:
     """Return the mount points, the last mounted first, that show a directory of /cluster/node<N> (proc(5), mountinfo)."""
-    lines = [line.split() for line in mountinfo.splitlines()]
-    return [words[4] for words in reversed(lines) if re.match(r"/cluster/node[0-9]+(/|$)", words[3])]
+    mounts = fstab.parse_mountinfo(mountinfo)
+    return [point for root, point, _ in reversed(mounts) if re.match(r"/cluster/node[0-9]+(/|$)", root)]
 
 
 def firewall_lines(interface: str) -> list[str]:

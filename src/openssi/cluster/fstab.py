@@ -122,6 +122,15 @@ def own_mount_points(text: str, number: int) -> list[str]:
     return sorted({entry.point for entry in entries if entry.point.startswith("/")} - shared)
 
 
+def parse_mountinfo(text: str) -> list[tuple[str, str, str]]:
+    """Return root, mount point and filesystem type of each line of mountinfo (proc(5)), with the kernel's octal escapes.
+
+    Users choose mount points (FUSE), and a form feed or carriage return is not escaped: read ``text`` without newline translation.
+    """
+    lines = [line.split(" ") for line in text.split("\n") if line]
+    return [(words[3], words[4], words[words.index("-", 5) + 1]) for words in lines]
+
+
 def unshared_mount_points(text: str, number: int, mountinfo: str) -> list[str]:
     """Return the mount points in ``mountinfo`` (proc(5)) at which other nodes have other files, sorted.
 
@@ -129,7 +138,7 @@ def unshared_mount_points(text: str, number: int, mountinfo: str) -> list[str]:
     """
     shared = {"/", *exported_mount_points(text, number)}
     lines = {entry.point: entry for entry in parse_fstab(text)}
-    mounts = [(_unescape(line.split()[4]), line.partition(" - ")[2].split()[0]) for line in mountinfo.splitlines()]
+    mounts = [(_unescape(point), kind) for _, point, kind in parse_mountinfo(mountinfo)]
     automounts = tuple(f"{point}/" for point, kind in mounts if kind == "autofs")
     for point, kind in mounts:
         remote = _REMOTE.fullmatch(kind) is not None

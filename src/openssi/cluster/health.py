@@ -250,16 +250,13 @@ def port_problem(port: str, program: str, address: str) -> Problem:
 
 def _check_mounts(cluster: Cluster) -> Iterator[Problem]:
     table = derived_files.read_text_or_empty(cluster.root / "etc/fstab")
-    yield from mount_problems((cluster.root / "proc/self/mountinfo").read_text(), table)
+    yield from mount_problems((cluster.root / "proc/self/mountinfo").read_bytes().decode(errors="replace"), table)
 
 
 def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
     """Yield a problem for each mount in ``mountinfo`` (proc(5)) that must be on the root, or is not in /etc/fstab (``table``)."""
     table_points = {entry.point for entry in fstab.parse_fstab(table)}
-    for line in mountinfo.splitlines():
-        words, _, rest = line.partition(" - ")
-        root, point = words.split()[3:5]
-        kind = rest.split()[0]
+    for root, point, kind in fstab.parse_mountinfo(mountinfo):
         if kind not in _ON_DISK or point == "/" or "/cluster/node" in root:
             continue
         if any(f"{path}/".startswith(f"{point}/") for path in ON_ROOT):

@@ -32,7 +32,7 @@ def find_obstacles(answers: CheckedAnswers) -> list[Problem]:
     return health.run_checks(
         {
             "mounts": lambda: [
-                *health.mount_problems(Path("/proc/self/mountinfo").read_text(), _fstab()),
+                *health.mount_problems(Path("/proc/self/mountinfo").read_bytes().decode(errors="replace"), _fstab()),
                 *remote_mount_warnings(_fstab()),
             ],
             # The cluster has no other node yet that could miss it.

@@ -7,6 +7,7 @@ because the pressure of a burst of programs is only measured seconds later.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -90,9 +91,10 @@ def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
     lines = [*(f"+{name}" for name in levelled), *(f"@{path}" for path in _own_directories(root, init_node))]
     lines += [*(f"-{name}" for name in staying), f"={Path('/proc/self/ns/net').readlink()}"]
     text = "".join(f"\n{line}" for line in lines) + "\n"
-    if levelled and len(text.encode()) > _LARGEST:
-        raise Error(f"/{LIST}: {len(text.encode())} bytes with the programs that stay: expected at most {_LARGEST}")
-    if len(text.encode()) % _PAGE == 0:
+    size = len(os.fsencode(text))
+    if levelled and size > _LARGEST:
+        raise Error(f"/{LIST}: {size} bytes with the programs that stay: expected at most {_LARGEST}")
+    if size % _PAGE == 0:
         text += "\n"  # the library finds the end by the null bytes with which the kernel fills the last page
     return text if levelled else ""
 
@@ -101,7 +103,7 @@ def _own_directories(root: Path, init_node: int) -> list[str]:
     """Return the directories that each node has for itself: by /etc/fstab, or because something is mounted on this one alone."""
     # of process 1: the service of this daemon has further ones
     table, mountinfo = (
-        path.read_text(errors="replace") if path.exists() else ""
+        os.fsdecode(path.read_bytes()) if path.exists() else ""
         for path in (root / "etc/fstab", root / "proc/1/mountinfo")
     )
     own = [*_OWN, *fstab.own_mount_points(table, init_node)]

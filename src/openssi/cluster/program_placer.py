@@ -75,7 +75,7 @@ class Placer:
             if self.settings.levels(self.number):
                 text = placement.read_program_table(self.root, self.settings, self.init_node)
             if text:
-                files.write_if_changed(table, text)
+                files.write_if_changed(table, os.fsencode(text))
             complaint = ""
         except (Error, OSError) as problem:
             text, complaint = "", str(problem)

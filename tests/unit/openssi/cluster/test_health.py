@@ -321,3 +321,7 @@ def test_a_second_card_of_this_machine_is_no_stranger(tmp_path: Path, monkeypatc
     ]
     monkeypatch.setattr(link_probes, "_answers", lambda *_: answers)
     assert link_probes.find_owners("eth1", own, ["10.0.0.1", "10.0.0.9"]) == {"10.0.0.9": stranger}
+
+
+def test_a_user_s_mount_point_with_control_characters_is_no_problem() -> None:
+    assert not list(health.mount_problems("26 1 0:24 / /home/alice/a\fb\rc rw - fuse none rw\n", ""))

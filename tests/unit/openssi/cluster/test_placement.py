@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from pathlib import Path
 
@@ -145,3 +146,17 @@ def test_settings_are_read_as_they_were_written(tree: Path) -> None:
     settings = LoadlevelSettings(on=True, off=(2, 3), refuse=(4,), stay=('a "b"', "c"))
     (tree / placement.SETTINGS).write_text(settings.text)
     assert placement.read_loadlevel_settings(tree) == settings
+
+
+def _own_mounts(tree: Path, points: list[str]) -> list[str]:
+    (tree / "proc/1").mkdir(parents=True)
+    mountinfo = "".join(f"26 1 0:24 / {point} rw - fuse none rw\n" for point in points)
+    (tree / "proc/1/mountinfo").write_bytes(os.fsencode(mountinfo))
+    lines = placement.read_program_table(tree, LoadlevelSettings(), 1).split("\n")
+    return [line[1:] for line in lines if line.startswith("@")][8:]
+
+
+@pytest.mark.parametrize("character", ["\f", "\r", "\x1c", "\xa0", "\u2028", "\udcff"])
+def test_a_mount_point_may_have_any_character(tree: Path, character: str) -> None:
+    points = [f"/home/alice/a{character}b"]
+    assert _own_mounts(tree, points) == points
