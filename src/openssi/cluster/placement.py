@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -24,6 +25,7 @@ DEFAULT_LIST = "usr/lib/openssi/loadlevel/loadlevellist"
 STAY = "usr/lib/openssi/loadlevel/stay"  # programs of Debian that are never placed
 _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - only compared
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
+_MOUNT_BYTES = {2: 1024, 1: 4096}  # of the table, for the mounts below one directory, by its depth
 _PAGE = 4096
 _LARGEST = 4 * _PAGE - 1  # bytes of the table: the library searches it at each exec
 
@@ -93,7 +95,9 @@ def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
     text = "".join(f"\n{line}" for line in lines) + "\n"
     size = len(os.fsencode(text))
     if levelled and size > _LARGEST:
-        raise Error(f"/{LIST}: {size} bytes with the programs that stay: expected at most {_LARGEST}")
+        raise Error(
+            f"/{LIST}: {size} bytes with the programs that stay and this node's mount points: expected at most {_LARGEST}"
+        )
     if size % _PAGE == 0:
         text += "\n"  # the library finds the end by the null bytes with which the kernel fills the last page
     return text if levelled else ""
@@ -107,11 +111,25 @@ def _own_directories(root: Path, init_node: int) -> list[str]:
         for path in (root / "etc/fstab", root / "proc/1/mountinfo")
     )
     own = [*_OWN, *fstab.own_mount_points(table, init_node)]
-    for point in fstab.unshared_mount_points(table, init_node, mountinfo):
-        path = "/".join(point.split("/")[:4]) if point.startswith(_CONTAINERS) else point
+    for path in _merge_mount_points(fstab.unshared_mount_points(table, init_node, mountinfo)):
         if "\n" not in path and not f"{path}/".startswith(tuple(f"{directory}/" for directory in own)):
             own.append(path)
     return own
+
+
+def _merge_mount_points(points: list[str]) -> list[str]:
+    """Return ``points``, sorted, with a directory in the place of too many or too long ones below it: any user can mount (FUSE)."""
+    paths = {_ancestor(point, 3) if point.startswith(_CONTAINERS) else point for point in points}
+    for depth, most in _MOUNT_BYTES.items():
+        sizes: Counter[str] = Counter()
+        for path in paths:
+            sizes[_ancestor(path, depth)] += len(os.fsencode(f"@{path}\n"))
+        paths = {_ancestor(path, depth) if sizes[_ancestor(path, depth)] > most else path for path in paths}
+    return sorted(paths)
+
+
+def _ancestor(path: str, depth: int) -> str:
+    return "/".join(path.split("/")[: depth + 1])
 
 
 def choose_node(own: int, loads: Mapping[int, Load], jobs: Mapping[int, int], refuse: tuple[int, ...] = ()) -> int:

@@ -160,3 +160,11 @@ def _own_mounts(tree: Path, points: list[str]) -> list[str]:
 def test_a_mount_point_may_have_any_character(tree: Path, character: str) -> None:
     points = [f"/home/alice/a{character}b"]
     assert _own_mounts(tree, points) == points
+
+
+@pytest.mark.parametrize(("count", "rest"), [(5, f"/{'x' * 250}" * 16), (1000, "-of-many")], ids=["long", "many"])
+def test_the_mounts_of_one_user_do_not_fill_the_table(tree: Path, count: int, rest: str) -> None:
+    points = [f"{top}/{number}{rest}" for top in ("/home/alice", "/public") for number in range(count)]
+    own = _own_mounts(tree, [*points, "/home/bob/far"])
+    assert own[:2] == ["/home/alice", "/home/bob/far"]
+    assert own[2] in ("/public", "/public/0")
