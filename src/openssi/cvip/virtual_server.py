@@ -7,6 +7,7 @@ same table, and sends the packets of open connections where the old one did, onc
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -21,6 +22,11 @@ _TABLE = "proc/net/ip_vs"
 _OPTIONS = {
     "sloppy_tcp": "1",  # take over connections that began at another director
     "expire_nodest_conn": "1",  # do not keep clients waiting for a node that is gone
+    # With sloppy_tcp any ACK makes an entry. Below amemthresh the kernel drops those that are half open, or have had at most
+    # 8 packets and none for a minute (ip_vs_random_dropentry); the next packet of a real connection makes its entry again.
+    "drop_entry": "1",
+    # Pages that are free or buffers, without the page cache. Half of all: a flood grows for that minute before any is dropped.
+    "amemthresh": str(os.sysconf("SC_PHYS_PAGES") // 2),
 }
 # An idle connection is remembered until its ends ask for each other, after two hours (net.ipv4.tcp_keepalive_time).
 _IDLE_S = 7500

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
+import pytest
+
 from openssi.core.listening_sockets import Port
 from openssi.cvip.cvip_state import Share
-from openssi.cvip.virtual_server import RealServer, parse_table, plan_rules
+from openssi.cvip.virtual_server import RealServer, parse_table, plan_rules, set_options
 
 CVIP = "10.0.0.100"
 HTTP, DNS = Port("tcp", 80), Port("udp", 53)
@@ -74,3 +79,14 @@ def test_the_places_of_a_server_that_does_not_serve_follow_a_new_weight() -> Non
         "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 9",
         "-e -t 10.0.0.100:80 -r 10.0.0.2:80 -g -w 0",
     ]
+
+
+def test_the_kernel_drops_entries_long_before_memory_is_used_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("openssi.core.run.run", lambda *_, **__: None)
+    options = tmp_path / "proc/sys/net/ipv4/vs"
+    options.mkdir(parents=True)
+    set_options(tmp_path)
+    assert (options / "drop_entry").read_text() == "1"
+    assert int((options / "amemthresh").read_text()) == os.sysconf("SC_PHYS_PAGES") // 2
