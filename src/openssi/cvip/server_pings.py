@@ -13,6 +13,7 @@ from collections.abc import Collection
 _ECHO = bytes.fromhex("0800f7ff00000000")  # RFC 792: type, code, checksum, identifier, number
 _RAW, _ICMP_FILTER = 255, 1  # linux/in.h, linux/icmp.h
 _ALL_BUT_REPLIES = struct.pack("=I", 0xFFFFFFFE)
+_MOST_REPLIES = 16  # read from one server at a time: forged ones may never end
 _UNANSWERED = 3  # pings; they are counted, not timed, so that a director that was stopped blames nobody
 _MOST_UNANSWERED = 24  # where a firewall lets only some pings pass: more than a second's
 
@@ -21,8 +22,7 @@ class ServerPings:
     """The pings to each address, and how many were not answered since the last answer."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
-        self._socket.setsockopt(_RAW, _ICMP_FILTER, _ALL_BUT_REPLIES)
+        self._sockets: dict[str, socket.socket] = {}
         self._unanswered: dict[str, int] = {}
         self._allowed: dict[str, int] = {}  # of those that were taken for silent, and lived
 
@@ -32,9 +32,10 @@ class ServerPings:
         A server that reports no more is not among ``addresses``. So one that was silent and answers again has lived, and has
         twice as many pings the next time.
         """
-        with contextlib.suppress(BlockingIOError):
-            while True:
-                address = self._socket.recvfrom(64, socket.MSG_DONTWAIT)[1][0]
+        for address in list(self._sockets):
+            if address not in addresses:
+                self._sockets.pop(address).close()
+            elif _read_replies(self._sockets[address]):
                 if self._is_silent(address):
                     self._allowed[address] = min(2 * self._allowed.get(address, _UNANSWERED), _MOST_UNANSWERED)
                 self._unanswered[address] = 0
@@ -42,8 +43,33 @@ class ServerPings:
         self._unanswered = {address: pings + 1 for address, pings in self._unanswered.items() if address in addresses}
         for address in addresses:
             with contextlib.suppress(OSError):  # no neighbour: it does not answer
-                self._socket.sendto(_ECHO, (address, 0))
+                if address not in self._sockets:
+                    self._sockets[address] = _open_socket(address)
+                self._sockets[address].sendto(_ECHO, socket.MSG_DONTWAIT, (address, 0))
         return silent
 
     def _is_silent(self, address: str) -> bool:
         return self._unanswered.get(address, 0) >= self._allowed.get(address, _UNANSWERED)
+
+
+def _open_socket(address: str) -> socket.socket:
+    """Return a socket that gets the echo replies of ``address`` alone, so that others can't fill it; OSError without a route."""
+    server = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+    try:
+        server.setsockopt(_RAW, _ICMP_FILTER, _ALL_BUT_REPLIES)
+        server.connect((address, 0))
+    except OSError:
+        server.close()
+        raise
+    _read_replies(server)  # of anyone, until it was connected
+    return server
+
+
+def _read_replies(server: socket.socket) -> int:
+    """Read the replies that have arrived, and return their number."""
+    for count in range(_MOST_REPLIES):
+        try:
+            server.recv(1, socket.MSG_DONTWAIT)
+        except OSError:  # no more, or a firewall has rejected a ping
+            return count
+    return _MOST_REPLIES

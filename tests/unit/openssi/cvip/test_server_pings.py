@@ -10,30 +10,42 @@ LIVING, DYING, BLOCKED = "10.0.0.2", "10.0.0.3", "10.0.0.4"
 
 
 class Network:
-    """A socket to machines of which some answer each ping."""
+    """Machines of which some answer each ping, with ``copies`` replies."""
 
-    def __init__(self, *_: object) -> None:
+    def __init__(self) -> None:
         self.answering = {LIVING, DYING}
-        self.answers: list[str] = []
+        self.copies = 1
+
+
+class Socket:
+    """A socket to one machine of ``network``."""
+
+    def __init__(self, network: Network) -> None:
+        self.network = network
+        self.answers = 0
 
     def setsockopt(self, *_: object) -> None:
         """Accept any option."""
 
-    def sendto(self, _: bytes, target: tuple[str, int]) -> None:
-        """Send a ping."""
-        if target[0] in self.answering:
-            self.answers.append(target[0])
+    def connect(self, _: object) -> None:
+        """Accept any address."""
 
-    def recvfrom(self, *_: int) -> tuple[bytes, tuple[str, int]]:
+    def sendto(self, _: bytes, __: int, target: tuple[str, int]) -> None:
+        """Send a ping."""
+        if target[0] in self.network.answering:
+            self.answers += self.network.copies
+
+    def recv(self, *_: int) -> bytes:
         """Return the next answer, as a socket that does not wait."""
         if not self.answers:
             raise BlockingIOError
-        return b"", (self.answers.pop(0), 0)
+        self.answers -= 1
+        return b""
 
 
 def test_a_server_is_silent_once_it_has_not_answered_several_pings(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network()
-    monkeypatch.setattr("socket.socket", lambda *_: network)
+    monkeypatch.setattr("socket.socket", lambda *_: Socket(network))
     pings = server_pings.ServerPings()
     servers = [LIVING, DYING, BLOCKED]
     assert not any(pings.ping_servers(servers) for _ in range(9))  # one that never answers has a firewall
@@ -46,7 +58,7 @@ def test_a_server_is_silent_once_it_has_not_answered_several_pings(monkeypatch: 
 
 def test_a_firewall_that_lets_some_pings_pass_makes_no_server_silent_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network()
-    monkeypatch.setattr("socket.socket", lambda *_: network)
+    monkeypatch.setattr("socket.socket", lambda *_: Socket(network))
     pings = server_pings.ServerPings()
     silent = []
     for number in range(400):  # 20 a second, of which one is answered
@@ -56,3 +68,12 @@ def test_a_firewall_that_lets_some_pings_pass_makes_no_server_silent_for_long(mo
     assert not any(silent[80:])
     network.answering = set()
     assert any(pings.ping_servers([LIVING]) for _ in range(25))
+
+
+def test_a_flood_of_replies_does_not_hold_the_director_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    server = Socket(Network())
+    server.network.copies = 1000
+    monkeypatch.setattr("socket.socket", lambda *_: server)
+    pings = server_pings.ServerPings()
+    assert not any(pings.ping_servers([LIVING]) for _ in range(2))
+    assert server.answers > 1900
