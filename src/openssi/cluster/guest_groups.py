@@ -20,10 +20,9 @@ def lower_guest(root: Path, process: int, uid: int) -> None:
     user = guests / f"user-{uid}"
     # it has ended, or openssi-guests.service does not run
     with contextlib.suppress(OSError):
+        groups = (root / f"proc/{process}/cgroup").read_bytes().decode(errors="replace")  # users name their own
         # of the hierarchy 0; without systemd all are in "/"
-        if not re.search(
-            rf"(?m)^0::/(user\.slice/user-{uid}\.slice/|$)", (root / f"proc/{process}/cgroup").read_text()
-        ):
+        if not re.search(rf"(?m)^0::/(user\.slice/user-{uid}\.slice/|$)", groups):
             return
         user.mkdir(exist_ok=True)
         for name in _LIMITS:
