@@ -188,7 +188,15 @@ def test_make_sees_at_once_what_a_placed_program_has_written(onnode: Run, tree: 
     )
     (tree / "usr/bin/stat").chmod(0o755)
     assert onnode("--or-here", "2", *words).returncode == 0
-    assert (tmp_path / "asked").read_text().split("\n")[:-1] == ["--cached=never", "--", ".", "touch", "it's new", "/"]
+    assert (tmp_path / "asked").read_text().split("\n")[:-1] == [
+        "--cached=never",
+        "--format=%Y%s",
+        "--",
+        ".",
+        "touch",
+        "it's new",
+        "/",
+    ]
 
 
 def test_a_program_that_is_sent_is_not_placed_again(onnode: Run) -> None:
