@@ -19,7 +19,7 @@ from support.waiting import eventually
 from openssi.cluster import first_node
 from openssi.core import run
 from openssi.core.qemu import GUEST_ARGUMENTS
-from openssi_build.lab import disk_image, guide, machines, watch
+from openssi_build.lab import disk_contents, disk_image, guide, machines, watch
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
@@ -59,7 +59,7 @@ def test_for_all_that_this_debian_starts_or_removes_it_is_written_down_on_which_
 ) -> None:
     needs("debugfs")
     disk = disk_image.make_disk(project, log_to=tmp_path / "disk.log")
-    assert started_units.list_undocumented(started_units.copy_units(disk, tmp_path / "tree")) == set()
+    assert started_units.list_undocumented(disk_contents.copy_units(disk, tmp_path / "tree")) == set()
 
 
 def test_1_2_the_root_is_ext4_and_boot_a_directory_of_it(walk: Tour) -> None:

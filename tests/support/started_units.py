@@ -7,8 +7,6 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from openssi.core import run
-from openssi_build.lab import disk_image
 from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
@@ -70,14 +68,6 @@ def list_undocumented(tree: Path) -> set[str]:
     found = {*started_by_itself(tree), *list_wanted(tree, UNSTARTED_TARGETS), *list_removed_paths(tree)}
     assert found > {"systemd-udevd.service", "fstrim.timer", "/etc/passwd.lock"}
     return found - documented().keys()
-
-
-def copy_units(disk: Path, tree: Path) -> Path:
-    """Copy what the functions here read from a ``disk`` of the lab to ``tree``, and return that."""
-    for path in ("etc/systemd", "usr/lib/systemd", "usr/lib/tmpfiles.d", "usr/share/dbus-1"):
-        (tree / path).parent.mkdir(parents=True, exist_ok=True)
-        run.run(["debugfs", "-R", f"rdump /{path} {(tree / path).parent}", f"{disk}?offset={disk_image.OFFSET}"])
-    return tree
 
 
 def documented() -> dict[str, str]:

@@ -66,7 +66,7 @@ _MADE_UP = ("bench/package_pool.py", "bench/peers.py", "bench/pool_writer.py")
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     """A checkout for Debian potato on m68k: two rows and two data files."""
     monkeypatch.setitem(platforms.ARCHITECTURES, "m68k", M68K)
-    monkeypatch.setitem(platforms.SUITES, "potato", Suite("potato", clients=("potato",)))
+    monkeypatch.setitem(platforms.SUITES, "potato", Suite("potato", 14, clients=("potato",)))
     (tmp_path / "openssi.toml").write_text('[repository]\nsuite = "potato"\narchitectures = ["m68k"]\n')
     (tmp_path / "kernels").mkdir()
     (tmp_path / "kernels/potato-m68k.toml").write_text(

@@ -123,13 +123,14 @@ class Suite(NamedTuple):
     """One release of Debian; ``clients`` are the releases whose apt must accept its repository."""
 
     name: str
+    number: int
     clients: tuple[str, ...] = ()
 
 
 # In the order of their releases: the newest has the strictest policy for signatures.
 SUITES = {
-    "bookworm": Suite("bookworm", clients=("bookworm", "trixie")),
-    "trixie": Suite("trixie", clients=("bookworm", "trixie")),
+    "bookworm": Suite("bookworm", 12, clients=("bookworm", "trixie")),
+    "trixie": Suite("trixie", 13, clients=("bookworm", "trixie")),
 }
 
 T = TypeVar("T")

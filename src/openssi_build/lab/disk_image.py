@@ -84,7 +84,7 @@ def guest_files(console: str) -> dict[str, str]:
     return {
         "/etc/fstab": "LABEL=root / ext4 errors=remount-ro,noatime 0 1\n",
         "/etc/hostname": "node1\n",
-        "/etc/hosts": "127.0.0.1 localhost\n10.10.0.1 node1\n",
+        "/etc/hosts": "127.0.0.1 localhost\n127.0.1.1 node1\n",
         "/etc/network/interfaces": (
             "source /etc/network/interfaces.d/*\n\nauto lo\niface lo inet loopback\n\n"
             "auto enp0s16\niface enp0s16 inet static\n  address 10.0.2.15/24\n  gateway 10.0.2.2\n\n"
@@ -97,6 +97,13 @@ def guest_files(console: str) -> dict[str, str]:
         # The disk is virtual, so the first image of an installation is small: it boots in half the time.
         "/etc/initramfs-tools/conf.d/lab": "MODULES=list\nCOMPRESS=zstd\nCOMPRESSLEVEL=3\n",
         "/etc/initramfs-tools/modules": "virtio_pci\nvirtio_blk\nvirtio_net\next4\n",
+        **lab_files(console),
+    }
+
+
+def lab_files(console: str) -> dict[str, str]:
+    """Return the files, text by path, by which a program can type at an emulated machine: a shell of root, and patience."""
+    return {
         # norandmaps for the nodes that share this root; sysctl.d would come after a third of their boot
         "/etc/mkinitrd/hooks/before-root/lab": "echo 0 >/proc/sys/kernel/randomize_va_space\n",
         # nothing is installed at an hour of Debian's own choice

@@ -41,6 +41,16 @@ def overlay_command(base: Path, disk: Path) -> list[str | Path]:
     return ["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", base.absolute(), disk]
 
 
+def first_node_devices(disk: Path, disk_format: str) -> list[str]:
+    """Return the qemu options for the first node's disk, and for its card to the outside."""
+    return [
+        "-drive", f"if=none,id=disk,format={disk_format},file={disk},cache=unsafe,discard=unmap",
+        "-device", "virtio-blk-pci,drive=disk,addr=0xf,bootindex=1",
+        "-netdev", "user,id=outside,ipv6=off",
+        "-device", "virtio-net-pci,netdev=outside,addr=0x10,romfile=",
+    ]  # fmt: skip
+
+
 def first_node_command(
     disk: Path,
     switch: Path,
@@ -53,10 +63,7 @@ def first_node_command(
     return [
         *qemu_command("node1", memory_mib=memory_mib, platform=platform),
         "-no-reboot",
-        "-drive", f"if=none,id=disk,format=qcow2,file={disk},cache=unsafe,discard=unmap",
-        "-device", "virtio-blk-pci,drive=disk,addr=0xf,bootindex=1",
-        "-netdev", "user,id=outside,ipv6=off",
-        "-device", "virtio-net-pci,netdev=outside,addr=0x10,romfile=",
+        *first_node_devices(disk, "qcow2"),
         "-netdev", f"vde,id=inside,sock={switch}",
         "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={machine_mac(1)},romfile=",
         *extra,

@@ -19,7 +19,7 @@ from openssi.core.qemu import find_accelerator
 from openssi_build import build
 from openssi_build.console import make_console
 from openssi_build.dev import doctor
-from openssi_build.lab import disk_image, guide, processes, watch
+from openssi_build.lab import disk_contents, disk_image, guide, installer, processes, watch
 from openssi_build.lab.machines import CARD, NETWORK, Lab
 from openssi_build.lab.walk import Walk
 from openssi_build.project import Project
@@ -54,10 +54,13 @@ class LabStep:
     act: Callable[[Walk], None]
 
 
-def start_trial(project: Project, *, nodes: int = 3, boot: str = "pxe", record: Path | None = None) -> None:
+def start_trial(
+    project: Project, *, nodes: int = 3, boot: str = "pxe", record: Path | None = None, by_installer: bool = False
+) -> None:
     """Make a cluster of ``nodes`` machines below ``out/lab`` and leave it running; raises Error if one runs there already.
 
-    With ``record`` the text of the consoles is written to that file.
+    With ``record`` the text of the consoles is written to that file. With ``by_installer`` Debian's installer makes the first
+    machine's disk, which is compared with the usual one.
     """
     root = project.root
     ways = choose_boot_ways(nodes, boot)
@@ -73,15 +76,22 @@ def start_trial(project: Project, *, nodes: int = 3, boot: str = "pxe", record: 
     console = make_console()
     display = StepDisplay(console, directory)
     with run.interrupted_by_signals():
+        installed = None
+        if by_installer:
+            with display.step("1.1 to 1.3: Debian's installer", 540 * _SLOW[find_accelerator()]):
+                installed = installer.install_debian(project, directory)
         repo = build.make_repository_by_content(project, console)
         with display.step("disk with Debian for the first node", 40):
             disk = disk_image.make_disk(project, log_to=project.log / "lab-disk.log")
+        if installed:
+            console.print(*disk_contents.compare_disks(installed, disk), sep="\n", soft_wrap=True)
         with Lab(directory, repo, lasting=True, platform=project.platform) as lab:
             walk = Walk(lab, guide.read_guide(root, repo, lab.url, CARD, NETWORK))
-            take_steps(walk, [*plan_first_steps(disk), *plan_node_steps(ways)], display)
+            take_steps(walk, [*plan_first_steps(installed or disk), *plan_node_steps(ways)], display)
             members = walk.ok("cluster -v").rstrip()
             if record:
-                files.write_file(record, finish_recording(walk, f"inv lab --nodes {nodes} --boot {boot}", nodes))
+                command = f"inv lab --nodes {nodes} --boot {boot}{' --installer' if installed else ''}"
+                files.write_file(record, finish_recording(walk, command, nodes))
             watch.hand_over_trial(lab)
     console.print(f"\n# cluster -v\n{members}\n")
     console.print(

@@ -96,6 +96,7 @@ class Walk:
         """Section 1: start the machine that Debian was installed on."""
         self.lab.first(disk, extra=extra)
         self.one.wait(PROMPT, BOOT_S)
+        self.until("ip route", r"^default", BOOT_S)  # the installer's DHCP client may be later than the prompt
 
     def give_address(self) -> None:
         """Step 1.4: the card on the interconnect gets its static address."""

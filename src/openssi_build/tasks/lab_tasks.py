@@ -14,16 +14,19 @@ from openssi_build.tasks.decorator import task
         "nodes": "how many machines, 1 to 9",
         "boot": "how all but the first boot: pxe, uefi, etherboot (from a floppy), or mixed",
         "record": "write the session at the consoles to this file (Markdown)",
+        "installer": "let Debian's installer make the first machine, and compare it with the usual one (slow)",
     }
 )
-def lab(project: Project, nodes: int = 3, boot: str = "pxe", record: Path | None = None) -> None:
+def lab(
+    project: Project, nodes: int = 3, boot: str = "pxe", record: Path | None = None, installer: bool = False
+) -> None:
     """Try it: a cluster in virtual machines (8 minutes).
 
     It is made from nothing and left running; with KVM in two minutes.
     """
     from openssi_build.lab import trial
 
-    trial.start_trial(project, nodes=nodes, boot=boot, record=record)
+    trial.start_trial(project, nodes=nodes, boot=boot, record=record, by_installer=installer)
 
 
 @task(help={"json": "as JSON"})

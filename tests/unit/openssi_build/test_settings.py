@@ -146,7 +146,7 @@ def test_a_platform_without_a_row_is_refused(tmp_path: Path, text: str, fault: s
 def test_a_row_is_all_that_a_platform_needs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     invented = platforms.ARCHITECTURES["amd64"]._replace(name="m68k")
     monkeypatch.setitem(platforms.ARCHITECTURES, "m68k", invented)
-    monkeypatch.setitem(platforms.SUITES, "potato", platforms.Suite("potato", clients=("potato",)))
+    monkeypatch.setitem(platforms.SUITES, "potato", platforms.Suite("potato", 14, clients=("potato",)))
     (tmp_path / "openssi.toml").write_text('[repository]\nsuite = "potato"\narchitectures = ["m68k"]\n')
     repository = settings.load_settings(tmp_path).repository
     assert (repository.suite, repository.architectures) == ("potato", ("m68k",))
