@@ -137,7 +137,8 @@ def pytest_command(only: str, match: str, *, exhaustive: bool) -> list[str]:
     """Return the command that runs the tests of ``only`` whose names match ``match``, and prints the slowest at the end."""
     # Whole files in the order of tests/conftest.py, one more at a time than there are processors: many tests wait for a guest.
     # Not more: a guest that gets little time spends most of it on its timers.
-    workers = (os.cpu_count() or 1) + (only != "unit")
+    # Each file of the long tests has a cluster, whose watchdogs reset a machine that another cluster starves.
+    workers = 1 if only == _EXTRA else (os.cpu_count() or 1) + (only != "unit")
     parallel = ["-n", str(workers), "--dist", "loadfile", "--no-loadscope-reorder"]
     selection = [f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}", *(["-k", match] if match else [])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]

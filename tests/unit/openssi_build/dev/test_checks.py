@@ -51,6 +51,7 @@ def test_whole_files_are_tested_in_our_order_and_the_slowest_tests_are_printed(m
     assert checks.pytest_command("", "", exhaustive=True) == [*command, "--ignore=tests/failover"]
     chosen = ["tests/boot", "-k", "a and b", "-m", "not exhaustive"]
     assert checks.pytest_command("boot", "a and b", exhaustive=False) == [*command, *chosen]
+    assert checks.pytest_command("failover", "", exhaustive=False)[3:5] == ["-n", "1"]
 
 
 def test_a_workflow_that_cannot_be_checked_is_named_with_the_reason(
