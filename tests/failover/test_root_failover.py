@@ -31,6 +31,7 @@ NUMBERS = (1, 2, 3)
 HOME = "5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"
 SERVES = "failover: the root is served from this node"
 SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
+LOGIN = f"ssh -nq -i /key -o StrictHostKeyChecking=accept-new {CVIP} cat /run/ssi/nodenum"
 COMPILER = ("gcc", "libc6-dev", "make")
 MAKEFILE = (
     "sum: main.o 1.o 2.o 3.o 4.o 5.o 6.o; ./compile -o $@ $^",
@@ -79,6 +80,12 @@ class Members(Tour):
     def switch_on(self, number: int, first: str) -> None:
         """Start machine ``number`` from ``first``."""
         self.lab.start(number, self.command(number, first))
+
+    def add_machine(self, number: int) -> None:
+        """Start machine ``number`` from its card, and make it a node."""
+        self.meet(number, self.command(number, "card"))
+        self.add(number)
+        self.lab.machines[number].wait(PROMPT, BOOT_S)
 
     def shut_down(self, line: str, on: int) -> None:
         """Type ``line``, which takes the whole cluster down; each machine must end by itself, not by its watchdog."""
@@ -212,7 +219,7 @@ def client(project: Project, members: Members) -> Iterator[OutsideClient]:
         yield machine
 
 
-def test_three_nodes_are_installed(members: Members) -> None:
+def test_two_nodes_are_installed(members: Members) -> None:
     members.switch_on(1, "shared")
     members.one.wait(PROMPT, BOOT_S)
     members.give_address()
@@ -222,11 +229,19 @@ def test_three_nodes_are_installed(members: Members) -> None:
     members.install()
     members.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
     members.restart()
-    for number in (2, 3):
-        members.meet(number, members.command(number, "card"))
-        members.add(number)
-    for number in (2, 3):
-        members.lab.machines[number].wait(PROMPT, BOOT_S)
+    members.add_machine(2)
+    members.reached.add("two")
+
+
+def test_a_node_that_is_added_serves_http_at_the_cvip_by_itself(members: Members, client: OutsideClient) -> None:
+    members.needs("two")
+    members.ok(f"echo 'cvip = \"{CVIP}\"' >>/cluster/etc/cluster.toml && onall systemctl restart openssi-cvip")
+    members.follow("step-cvip-nginx")
+    members.ok("ln -s /run/ssi/nodenum /var/www/html/number")
+    client.wait_for_http("1 2")
+    members.add_machine(3)
+    members.until("cluster --cvip", r"^ +tcp/80 +node 1, 2, 3$", BOOT_S)
+    client.wait_for_http("1 2 3")
     members.reached.add("nodes")
 
 
@@ -258,21 +273,15 @@ def test_48_jobs_spread_evenly(members: Members) -> None:
     assert all(14 <= jobs[str(number)] <= 18 for number in NUMBERS), jobs
 
 
-def test_all_nodes_serve_http_udp_and_ssh_at_the_cvip(members: Members, client: OutsideClient) -> None:
+def test_all_nodes_serve_udp_and_ssh_at_the_cvip(members: Members, client: OutsideClient) -> None:
     members.needs("nodes")
-    members.ok(f"echo 'cvip = \"{CVIP}\"' >>/cluster/etc/cluster.toml && onall systemctl restart openssi-cvip")
-    members.follow("step-cvip-nginx")
-    members.ok("ln -s /run/ssi/nodenum /var/www/html/number")
-    members.until("cluster --cvip", r"^ +tcp/80 +node 1, 2, 3$", BOOT_S)
-    client.wait_for_http("1 2 3")
     members.append(f"/srv/{PEER.name}", PEER.read_text().splitlines())
     members.ok(f"setport_weight --start-port={PEER_PORT} && setport_weight --start-port=22")
     members.start_peers()
     client.wait_for_udp("1 2 3")
     key = client.ok("ssh-keygen -q -t ed25519 -N '' -f /key && cat /key.pub")
     members.ok(f"mkdir -p /root/.ssh && echo {key} >>/root/.ssh/authorized_keys")
-    login = f"ssh -nq -i /key -o StrictHostKeyChecking=accept-new {CVIP} cat /run/ssi/nodenum"
-    client.wait_for_answers(f"{login} >>/logins && sort -u /logins | xargs", "1 2 3")
+    client.wait_for_answers(f"{LOGIN} >>/logins && sort -u /logins | xargs", "1 2 3")
     members.reached.add("cvip")
 
 
@@ -282,6 +291,8 @@ def test_a_node_that_is_drained_or_stops_its_service_gets_no_new_connections(
     members.needs("cvip")
     nodes = client.open_connections(60)
     assert "3" in nodes
+    for _ in range(8):  # the director may forget a connection with fewer packets: README.CVIP
+        client.use_connections()
     members.ok("ssi-service drain 3")
     client.wait_for_http("1 2")
     client.wait_for_udp("1 2")
@@ -290,6 +301,16 @@ def test_a_node_that_is_drained_or_stops_its_service_gets_no_new_connections(
     client.wait_for_http("1 3")
     members.ok("onnode 2 systemctl start nginx")
     client.wait_for_http("1 2 3")
+
+
+def test_logins_avoid_a_busy_node(members: Members, client: OutsideClient) -> None:
+    members.needs("cvip")
+    members.ok("setport_weight --start-port=22 --by-load")
+    members.ok("systemd-run --unit busy sh -c 'yes >/dev/null & yes >/dev/null'", on=3)
+    weights = r"\A(?=[\s\S]*\.3:22 +Route +1 )[\s\S]*:22 +Route +\d\d "
+    members.until(f"ipvsadm -Ln -t {CVIP}:22", weights, BOOT_S)
+    client.wait_for_answers(f"for try in 1 2 3 4; do {LOGIN}; done | grep -c '[12]'; true", "4")
+    members.ok("systemctl stop busy", on=3)
 
 
 def test_root_failover_is_switched_on(members: Members) -> None:
