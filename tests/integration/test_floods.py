@@ -37,7 +37,7 @@ start httpd busybox httpd -f -p 10.0.0.1:338 -h /etc
 busybox httpd -f -p 10.0.0.254:2049 -h /etc & root_server=$!
 fetch() { busybox wget -q -O /dev/null http://10.0.0.1:338/clustertab http://10.0.0.254:2049/clustertab; }
 until [ "$(serf members -status=alive | wc -l)" = 2 ] && [ -s /run/ssi/loads.json ] && fetch; do sleep 0.1; done
-runuser -u nobody -- python3 /flood.py "$0" >/reached || echo "the flood has failed" >>/reached
+runuser -u nobody -- python3 /flood.py "$0" 10.0.0 >/reached || echo "the flood has failed" >>/reached
 fetch || echo "httpd does not answer" >>/reached
 busybox udhcpc -i eth2 -B -f -n -q -t 10 -s /bin/true >&2 || echo "a new machine gets no lease" >>/reached
 pids=$(echo "$daemons" | sed 's/[a-z]*=//g')

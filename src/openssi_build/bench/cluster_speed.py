@@ -8,15 +8,17 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from ipaddress import IPv4Interface
 from pathlib import Path
 
-from openssi.cluster import answers, configuration, first_node, load_figures, nodes, parallel_commands
+from openssi.cluster import answers, configuration, derived_files, first_node, load_figures, nodes, parallel_commands
 from openssi.cluster.answers import Answers
 from openssi.cluster.clustertab import Node
 from openssi.cluster.interfaces import Interface
 from openssi.cluster.load_figures import Load
-from openssi.core import run
+from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture
 from openssi_build.bench import cvip_speed, measure
@@ -45,6 +47,20 @@ sed -i '1i PreferredAuthentications publickey\nIdentityFile /key\nConnectionAtte
 /usr/sbin/sshd -h /key -o AuthorizedKeysFile=/key.pub -o AcceptEnv=OPENSSI_ENVIRONMENT
 exec "$@"
 """
+# Prints the nanoseconds of each onnode while a user floods the node for a minute, in a session of his own.
+_FLOOD = """
+for address in 1 2 254; do ip address add 10.0.0.$address/24 brd + dev lo; done
+nft --file /ports.nft
+onnode 2 true
+{ setsid --wait runuser -u nobody -- python3 /flood.py 60 10.0.0 >/dev/null && touch /flooded; } &
+while kill -0 $! 2>/dev/null; do
+    start=$(date +%s%N)
+    onnode 2 true
+    echo $(($(date +%s%N) - start))
+    sleep 0.2
+done
+test -e /flooded
+"""
 # The commands of a status screen and of the administrator; at first the table has all nodes but the last.
 COMMANDS = (
     ("cluster", "-v"),
@@ -72,7 +88,7 @@ _MEMBER_BARS = {"s": 15.0, "%": 1.0, "MiB": 32.0}
 
 def bench_cluster(project: Project, *, members: bool = True) -> bool:
     """Measure the commands of the checkout and, with ``members``, a room of agents; print both and return whether all bars are met."""
-    rows = measure_commands(project.root)
+    rows = [*measure_commands(project.root), measure_flooded_onnode(project)]
     measure.print_rows(f"commands with {NODES} nodes in the table", rows)
     more = [measure_rack(project.root), measure_onall(project.root)]
     measure.print_rows(f"{NODES - 1} nodes at once", more)
@@ -258,13 +274,31 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
 
 def _measure_placed(project: Project, programs: Path, library: str, times: int) -> BenchRow:
     """Return the wall time of a program that is placed on another node, against onnode; ``programs`` becomes /bench."""
-    with chroot.Chroot(project.chroot_base(["openssh-server", "python3"])) as session:
+    with _open_onnode_chroot(project) as session:
         session.copy_in(programs, "/bench")
-        session.copy_in(project.root / "bin/onnode", "/usr/bin/onnode")
-        session.copy_in(project.root / "node/usr/lib/openssi/ssh_config", "/usr/lib/openssi/ssh_config")
         argv = ["sh", "-ec", _SECOND_NODE, "sh", "python3", "/bench/exec_calls.py", str(times), "placed"]
         ours, theirs = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
     return BenchRow("a program that is placed", ours / 1000, "onnode", theirs / 1000, "ms", _PLACED_RATIO)
+
+
+def measure_flooded_onnode(project: Project) -> BenchRow:
+    """Return the wall seconds of the slowest onnode while a user floods the cluster's ports, /run, processes and open files."""
+    with _open_onnode_chroot(project) as session:
+        session.copy_in(project.root / "tests/support/programs/flood.py", "/flood.py")
+        rules = derived_files.port_rules(["10.0.0.1", "10.0.0.2"], "10.0.0.254", "10.0.0.0/24")
+        files.write_file(session.path / "ports.nft", rules)
+        nanoseconds = session.output(["sh", "-ec", _SECOND_NODE, "sh", "sh", "-ec", _FLOOD], timeout=600).split()
+    return BenchRow(
+        "onnode during a user's floods, slowest", max(map(int, nanoseconds)) / 1e9, "at most", _LIMIT_S, "s", 1.0
+    )
+
+
+@contextmanager
+def _open_onnode_chroot(project: Project) -> Iterator[chroot.Chroot]:
+    with chroot.Chroot(project.chroot_base(["iproute2", "nftables", "openssh-server", "python3"])) as session:
+        session.copy_in(project.root / "bin/onnode", "/usr/bin/onnode")
+        session.copy_in(project.root / "node/usr/lib/openssi/ssh_config", "/usr/lib/openssi/ssh_config")
+        yield session
 
 
 def _row(name: str, value: float) -> BenchRow:

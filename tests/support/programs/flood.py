@@ -1,5 +1,6 @@
-"""A user who floods the daemons of his node with all that he can send, and with processes and open files: flood.py SECONDS.
+"""A user who floods the daemons of his node with all that he can send, and with processes and open files: flood.py SECONDS NETWORK.
 
+NETWORK is the first three numbers of the addresses on the interconnect.
 Prints each port that took a connection or a datagram for an agent or the boot server, and each directory of the node's state that took a file.
 """
 
@@ -14,11 +15,12 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-STREAMS = [("127.0.0.1", 7373), ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.254", 2049), ("10.0.0.1", 338)]
+NETWORK = sys.argv[2]
+ONE, TWO, SERVICE, ALL = (f"{NETWORK}.{host}" for host in (1, 2, 254, 255))
+STREAMS = [("127.0.0.1", 7373), (ONE, 7946), (TWO, 7946), (SERVICE, 2049), (ONE, 338)]
 LOADS = 799  # takes every datagram, and looks at the sender's port
 DATAGRAMS = [
-    ("10.0.0.1", 7946), ("10.0.0.2", 7946), ("10.0.0.255", LOADS), ("10.0.0.1", LOADS),
-    ("10.0.0.255", 67), ("127.0.0.1", 67), ("10.0.0.1", 69), ("fd00::1", 69),
+    (ONE, 7946), (TWO, 7946), (ALL, LOADS), (ONE, LOADS), (ALL, 67), ("127.0.0.1", 67), (ONE, 69), ("fd00::1", 69),
 ]  # fmt: skip
 
 
@@ -26,7 +28,8 @@ def forge_request() -> bytes:
     """Return the DHCPREQUEST of a made-up card for one of the four addresses of the pool (RFC 2131)."""
     mac = b"\x02" + os.urandom(5)
     head = bytes([1, 1, 6, 0, 0, 0, 0, 0, 0, 0, 0x80, 0]) + bytes(16) + mac.ljust(208, b"\0")
-    return head + bytes([99, 130, 83, 99, 53, 1, 3, 50, 4, 10, 0, 0, 128 + mac[5] % 4, 255])
+    address = socket.inet_aton(f"{NETWORK}.{128 + mac[5] % 4}")
+    return head + bytes([99, 130, 83, 99, 53, 1, 3, 50, 4, *address, 255])
 
 
 @cache
