@@ -109,12 +109,16 @@ never_without_3
 
 # It is the director, and serves the root again after both have waited for it; node 1 looks on.
 _RESTART = r"""
+# It is stopped within its first call of ipvsadm, which it reads from the root, too.
+echo '[ "$1" != --restore ] || until [ -e /run/stopped ]; do sleep 0.1; done' >>/usr/local/sbin/ipvsadm
 echo 2 >/run/nodes/shared/etc/openssi/initnode
 for number in 2 3; do on $number busybox httpd -f -p 80 & done
-for number in 1 2 3; do serve $number; done
-http '"2": 1, "3": 1'
+for number in 1 3; do serve $number; done
+http '"3": 1'
+serve 2
 until [ -s /run/rules ]; do sleep 0.1; done
 kill -STOP $(cat /run/nodes/2.pid /run/nodes/3.pid)
+touch /run/stopped
 pool
 kill -CONT $(cat /run/nodes/2.pid)
 state '{"2": 1}'

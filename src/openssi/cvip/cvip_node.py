@@ -54,7 +54,7 @@ class CvipNode:
         self._connected = False  # that card: clients get their answers through it
         self._directs = False  # the kernel has the table
         self._shares: cvip_state.Shares = {}  # of which it was made
-        self._full_look_due = time.monotonic()
+        self._full_look_due = self._last_full_look = time.monotonic()
         # From then on the director does without nodes that are up and have reported nothing.
         self._silence_counts = time.monotonic() + open_ports.STALE_S
         self._director_due = 0.0
@@ -146,8 +146,9 @@ class CvipNode:
         self._first_client_port = first_client_port()
         now = time.monotonic()
         # It has waited for the root, as all others have: their last reports are old.
-        if now > self._full_look_due + open_ports.STALE_S / 2:
+        if now > self._last_full_look + _FULL_LOOK_S + open_ports.STALE_S / 2:
             self._silence_counts = now + _TAKEOVER_S
+        self._last_full_look = now
         states = {number: member.state for number, member in self._members.content.items()}
         reports = self._reports.recent_reports()
         living_reports = {
