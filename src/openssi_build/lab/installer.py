@@ -88,7 +88,7 @@ def _for_guest(uri: str) -> str:
     if parts.scheme not in ("http", "https") or parts.username:
         raise Error(
             f"--installer: {uri}: expected http:// or https:// without a password",
-            hint="set repository mirror in openssi.toml, or leave --installer out",
+            hint="choose another mirror in openssi.toml or another proxy of apt, or leave --installer out",
         )
     return re.sub(r"//(localhost|127\.0\.0\.1)(?=[:/]|$)", f"//{machines.HOST}", uri, count=1)
 

@@ -14,7 +14,7 @@ from openssi_build.tasks.decorator import task
         "nodes": "how many machines, 1 to 9",
         "boot": "how all but the first boot: pxe, uefi, etherboot (from a floppy), or mixed",
         "record": "write the session at the consoles to this file (Markdown)",
-        "installer": "let Debian's installer make the first machine, and compare it with the usual one (slow)",
+        "installer": "let Debian's installer make the first machine, and compare it with the usual one (once 40 minutes without KVM)",
     }
 )
 def lab(
