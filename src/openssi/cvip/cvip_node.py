@@ -64,7 +64,7 @@ class CvipNode:
         """Serve until an exception ends this. The configuration is read again every ten seconds."""
         with service_address.watch_addresses() as changes, contextlib.ExitStack() as stack:
             try:
-                events = stack.enter_context(listen_events.watch_listens(self._root, f"openssi-cvip-{self._number}"))
+                events = stack.enter_context(listen_events.watch_listens(self._root, f"openssi_cvip_{self._number}"))
             except OSError as problem:
                 self._say(f"{problem.filename}: {problem.strerror}: TCP ports are found by looks at the sockets")
                 events = None

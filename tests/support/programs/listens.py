@@ -1,9 +1,15 @@
 """Run on a node with tracefs: print which of a socket's steps cause an event of openssi.core.listen_events."""
 
+import os
 import socket
 
 from openssi.commands import root_directory
 from openssi.core import listen_events
+
+if not os.fork():  # leaves its probes, as a daemon that is killed
+    with listen_events.watch_listens(root_directory(), "test"):
+        os._exit(0)
+os.wait()
 
 with listen_events.watch_listens(root_directory(), "test") as events:
 
