@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Iterator
 
 import pytest
 from support import package_chroot
+from support.member_consoles import expect_no_reset, find_server, type_in_layer, wait_for_more, wait_for_writers
 from support.tools import needs
-from support.waiting import PATIENCE_S, eventually
+from support.waiting import PATIENCE_S
 
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
@@ -50,39 +49,6 @@ def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         yield lab
 
 
-def wait_for_writers(lab: Lab) -> None:
-    """Wait until each machine has written a further file."""
-    for machine in lab.machines.values():
-        wait_for_more(machine, "WRITTEN ", machine.text.count("WRITTEN "))
-
-
-def wait_for_more(machine: Machine, words: str, count: int) -> None:
-    eventually(
-        lambda: machine.text.count(words) > count or not machine.running, f"{words} of {machine.name}", every=0.5
-    )
-    assert machine.running, machine.log
-
-
-def find_server(lab: Lab) -> int:
-    texts = {number: lab.machines[number].text for number in (1, 2)}
-    (server,) = (number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root"))
-    return server
-
-
-def type_in_layer(machine: Machine, line: str) -> None:
-    count = machine.text.count(f"{line}: 0")
-    machine.send(f"{line}\n")
-    wait_for_more(machine, f"{line}: 0", count)
-
-
-def watch(lab: Lab, seconds: float) -> None:
-    """Fail if a machine is reset within ``seconds``."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        assert [machine.log for machine in lab.machines.values() if not machine.running] == []
-        time.sleep(1)
-
-
 def test_no_call_fails_when_the_root_moves(lab: Lab) -> None:
     third = lab.machines[3]
     for _ in range(LOOPS):
@@ -105,7 +71,7 @@ def test_a_server_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(l
     server = lab.machines[number]
     for hog in HOGS:
         server.send(f"start until [ -e /run/enough ]; do {hog}; done 2>/dev/null\n")
-    watch(lab, PRESSURE_S)
+    expect_no_reset(lab, PRESSURE_S)
     wait_for_writers(lab)
     server.send("start touch /run/enough\n")
     assert set(re.findall(r"Out of memory: Killed process \d+ \((\S+)\)", server.text)) == {"tail"}
@@ -120,6 +86,6 @@ def test_the_engine_works_while_nobody_serves_the_root_for_five_minutes(lab: Lab
     count = server.text.count("has left the root")
     server.send(f"start /in-layer sh -c '{steps}'\n")
     wait_for_more(server, "has left the root", count)
-    watch(lab, FROZEN_S)
+    expect_no_reset(lab, FROZEN_S)
     server.wait(r"Online: \[ node1 node2 node3 \]", PATIENCE_S)
     wait_for_writers(lab)

@@ -90,9 +90,9 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
         )
 
 
-def ask_drivers(number: int, disks: Sequence[str], warn: Callable[[str], None]) -> list[str]:
-    """Return the drivers of the watchdog of node ``number`` and of its ``disks``, and warn of softdog; Error when it lacks one of them."""
-    drivers = remote_commands.ask_node(number, [_DRIVERS, *disks])
+def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]) -> list[str]:
+    """Return the drivers of ``devices`` (watchdog, UUID=…, PARTUUID=…) on node ``number``, and warn of softdog; Error when it lacks one of them."""
+    drivers = remote_commands.ask_node(number, [_DRIVERS, *devices])
     if "softdog" in drivers:
         warn(
             f"node {number}: its watchdog is softdog, which does not reset a kernel that hangs: "
@@ -106,9 +106,10 @@ def list_drivers(
 ) -> list[str]:
     """Return the drivers of the members' watchdogs, of the root's disk and of the filesystems ``moved``, asked on each; Error names a member that lacks one."""
     drivers = set()
+    watchdog = [] if settings.is_pair(members) else ["watchdog"]
     for node in members:
         disks = [*settings.partitions_of(node.number), *moved] if node.initnode else []
-        drivers.update(ask_drivers(node.number, disks, warn))
+        drivers.update(ask_drivers(node.number, [*watchdog, *disks], warn))
     return [*sorted(drivers), *([MIRROR_DRIVER] if settings.copies else [])]
 
 

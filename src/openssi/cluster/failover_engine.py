@@ -16,6 +16,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 
 _ENDED = Path("/run/ssi/engine-ended")  # by /lib/failover/stop
+_UNFENCED, _SWITCHED_OFF = "run/ssi/unfenced.{}", "run/ssi/switched-off.{}"  # see fence_manual
 _LOST_S = 60.0  # corosync's longest time until it takes a node for lost
 
 
@@ -167,6 +168,22 @@ def fence_node(node: Node, *, dry: bool = False) -> str:
             )
         time.sleep(0.5)
     return f"node {node.number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
+
+
+def awaits_administrator(root: Path, number: int) -> bool:
+    """Return True if the engine on this node has lost node ``number``, and has no means of its own to fence it."""
+    return (root / _UNFENCED.format(number)).exists()
+
+
+def confirm_switched_off(root: Path, number: int, *, dry: bool = False) -> str:
+    """Tell the engine that node ``number`` is off, and return the line to print; Error unless awaits_administrator()."""
+    if not awaits_administrator(root, number):
+        raise Error(
+            f"node {number}: the engine on this node does not wait for it to be switched off", hint="ssi-failover"
+        )
+    if not dry:
+        (root / _UNFENCED.format(number)).rename(root / _SWITCHED_OFF.format(number))
+    return f"node {number} {'would count' if dry else 'counts'} as switched off"
 
 
 def _read_presence(node: Node) -> bytes:

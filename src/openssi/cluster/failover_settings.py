@@ -6,6 +6,7 @@ The engine is Debian's: corosync.conf(5) says who votes, pacemaker's CIB who may
 from __future__ import annotations
 
 import re
+from collections.abc import Sized
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -98,6 +99,10 @@ class FailoverSettings:
         """The device that the serving node mounts."""
         return SERVED if self.copies else self.device
 
+    def is_pair(self, members: Sized) -> bool:
+        """Return True if two ``members`` have no witness. There is no majority then, so a watchdog fences nobody."""
+        return len(members) == 2 and not self.witness_host
+
     def partitions_of(self, number: int) -> list[str]:
         """Return the names of what node ``number`` needs of the root: the shared filesystem, or the partitions of its copy."""
         if not self.copies:
@@ -123,7 +128,7 @@ def takes_part(root: Path, node: Node) -> bool:
 
 
 def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
-    """Return the nodes that vote; Error unless two can serve the root and three vote."""
+    """Return the nodes that vote; Error unless two can serve the root."""
     for number in settings.witnesses:
         cluster.node(number)
     able = [node for node in cluster.nodes if node.initnode]
@@ -138,11 +143,6 @@ def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
             f"node {', '.join(str(node.number) for node in able)}: can serve the root: expected those two that have a copy of it",
             hint="ssi-failover on --copy NODE:DISK:METADATA, for both",
         )
-    if len(members) < 3 and not settings.witness_host:
-        raise Error(
-            "two nodes vote: neither can know that the other has failed; expected a third one",
-            hint="ssi-failover on --witness N, for any other node with a watchdog and a local boot device, or a machine outside",
-        )
     if settings.witness_host and len(members) % 2:
         raise Error(
             f"{len(members)} nodes vote: an odd number needs no witness outside of the cluster",
@@ -151,12 +151,22 @@ def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
     return members
 
 
+def list_fenced_by_hand(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
+    """Return the members that the engine has no means to fence."""
+    members = list_members(cluster, settings)
+    if settings.reserve_disk or not settings.is_pair(members):
+        return []
+    boards = {board.node for board in power_control.read_boards(cluster.root)}
+    return [node for node in members if node.number not in boards]
+
+
 def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) -> dict[str, str]:
     """Return the configuration of the HA layer: text by path in the boot image. The key is not among it."""
     members = list_members(cluster, settings)
-    boards = {board.node for board in power_control.read_boards(cluster.root)}
+    boards = {board.node for board in power_control.read_boards(cluster.root)} & {node.number for node in members}
     reserved = [node for node in members if node.initnode and settings.reserve_disk]
     words = {"cluster": cluster, "settings": settings, "members": members, "boards": boards, "reserved": reserved}
+    words["pair"] = pair = settings.is_pair(members)
     environment = open_templates(templates)
     mirror = {copy.node: f"{copy.disk} {copy.metadata}" for copy in settings.copies}
     lines = [f"{node.number} {node.ip} {mirror[node.number]}\n" for node in members if node.number in mirror]
@@ -164,7 +174,8 @@ def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) 
         "etc/corosync/corosync.conf": environment.get_template("corosync.conf.j2").render(words),
         "etc/failover.cib": environment.get_template("cib.xml.j2").render(words),
         # patience: in this time, a node that is cut off knows it
-        "etc/failover.conf": f"watchdog={settings.watchdog_s}\naddress={cluster.service_address}\npatience={3 * (settings.token_ms + 650 * len(members)) // 1000}\n"
+        "etc/failover.conf": f"address={cluster.service_address}\npatience={3 * (settings.token_ms + 650 * len(members)) // 1000}\n"
+        + ("" if pair else f"watchdog={settings.watchdog_s}\n")
         + (f"reserved={settings.device}\n" if reserved else ""),
         MEMBERS: "".join(f"{node.number} {node.ip} {int(node.initnode)}\n" for node in members),
         "etc/hosts": "".join(f"{node.ip} node{node.number}\n" for node in members),

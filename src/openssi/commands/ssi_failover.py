@@ -32,6 +32,7 @@ from openssi.core.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test")
+_BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
 
 
 def _parser() -> Parser:
@@ -57,9 +58,15 @@ def _parser() -> Parser:
         help="with on, twice: two nodes have the root on disks of their own, and DRBD keeps them equal; later once: another disk",
     )
     parser.add_argument(
+        "--i-have-switched-it-off",
+        metavar="NODE",
+        dest="switched_off",
+        help="with takeover: the lost one of two members without a witness; if it still runs, the root is destroyed",
+    )
+    parser.add_argument(
         "action",
         nargs="?",
-        choices=("status", "on", "off", "update", "move", "standby", "unstandby", "test"),
+        choices=("status", "on", "off", "update", "move", *_OF_A_NODE, "takeover"),
         default="status",
         help="default: status; update: after a change of /cluster/etc/failover.toml or of the nodes",
     )
@@ -72,21 +79,33 @@ def _parser() -> Parser:
     return parser
 
 
-def main(argv: Sequence[str]) -> int:
-    """Print the state, or change it; return 1 when status finds no node that serves the root."""
+def _parse_options(argv: Sequence[str]) -> argparse.Namespace:
     parser = _parser()
     options = parser.parse_args(argv)
+    if bool(options.switched_off) != (options.action == "takeover"):
+        parser.error("expected takeover --i-have-switched-it-off NODE")
     if options.node and options.action not in ("move", *_OF_A_NODE):
         parser.error(f"{options.action}: expected no other word")
     if not options.node and options.action in _OF_A_NODE:
         parser.error(f"{options.action}: expected a node")
     if (options.witness or options.witness_host or options.copy) and options.action != "on":
         parser.error("--witness, --witness-host, --copy: expected the action on")
+    return options
+
+
+def main(argv: Sequence[str]) -> int:
+    """Print the state, or change it; return 1 when status finds no node that serves the root."""
+    options = _parse_options(argv)
     root = root_directory()
     cluster = configuration.load_cluster(root)
     settings = failover_settings.read_failover_settings(root)
     if options.action == "on":
         return _switch_on(cluster, settings, options)
+    if options.action == "takeover":
+        print(
+            failover_engine.confirm_switched_off(root, cluster.find(options.switched_off).number, dry=options.dry_run)
+        )
+        return 0
     # After off, the engine serves the root until the restart.
     if options.action == "move" and (settings or failover_settings.is_member(root)):
         return _move(cluster, settings, options)
@@ -105,7 +124,10 @@ def main(argv: Sequence[str]) -> int:
             print(failover_engine.set_standby(_able(cluster), node, action == "standby", dry=options.dry_run))
             return 0
         case "test":
-            print(failover_engine.fence_node(cluster.find(options.node), dry=options.dry_run))
+            node = cluster.find(options.node)
+            if node in failover_settings.list_fenced_by_hand(cluster, settings):
+                raise Error(f"node {node.number}: {_BY_HAND}", hint="see README.hardmounts")
+            print(failover_engine.fence_node(node, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
 
@@ -122,7 +144,8 @@ def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
 
 def _check_fences(cluster: Cluster, number: int) -> None:
     """Check without the engine that node ``number`` has a watchdog, and that its management board answers."""
-    print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, [], _warn))}")
+    if len(cluster.nodes) > 2 or not power_control.read_boards(cluster.root):  # two with boards need none
+        print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], _warn))}")
     askers = sorted({*_able(cluster), number})
     if boards := [board for board in power_control.read_boards(cluster.root) if board.node == number]:
         power_control.check_boards(askers, boards)
@@ -171,8 +194,10 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     for member in members:
         ready = "on standby" if member.standby else "ready"
         words = "serves the root" if member.serves else ready if member.online else "down"
-        able = cluster.node(member.number).initnode
+        able = member.number in _able(cluster)
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")
+        if failover_engine.awaits_administrator(cluster.root, member.number):
+            _warn(f"the engine waits for it, or for: ssi-failover takeover --i-have-switched-it-off {member.number}")
     for line in moved_filesystems.list_missing(cluster) if serving else []:
         _warn(f"node {serving[0]} cannot mount {line}")
     for line in failover_engine.list_failed_fences(report):
@@ -183,7 +208,7 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     if settings.witness_host:
         voters.append(failover_engine.witness_votes())
         print(f"witness {settings.witness_host}: {'votes' if voters[-1] else 'does not answer'}")
-    if 2 * (sum(voters) - 1) <= len(voters):
+    if sum(voters) <= (1 if settings.is_pair(members) else len(voters) // 2 + 1):
         _warn(f"{sum(voters)} of {len(voters)} vote: the next failure stops the cluster")
     return 0 if serving else 1
 
@@ -227,6 +252,8 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_c
     power_control.check_boards([node.number for node in members], power_control.read_boards(cluster.root))
     for line in (*failover.list_lost_mounts(cluster), *_list_missing_cards(cluster)):
         _warn(line)
+    for node in failover_settings.list_fenced_by_hand(cluster, settings):
+        _warn(f"node {node.number}: {_BY_HAND}: the root is not taken from it by itself (see README.hardmounts)")
     names = ", ".join(str(node.number) for node in members)
     if dry:
         print(f"! node {names}: boot image with the HA layer and {' '.join(drivers)}, onto their boot devices")

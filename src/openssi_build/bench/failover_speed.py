@@ -14,7 +14,7 @@ from openssi.cluster import failover
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.bench.measure import BenchRow, print_rows
-from openssi_build.lab import disk_image, mirrored_disks, power_switch, small_members
+from openssi_build.lab import disk_image, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import SERVES, SmallMembers
@@ -73,11 +73,7 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
         drivers = [failover.MIRROR_DRIVER]
     boards = ""
     if profile.board:
-        switch = stack.enter_context(PowerSwitch(lab.machines))
-        program = directory / "root" / power_switch.PROGRAM
-        program.parent.mkdir()
-        program.write_text(switch.program)
-        boards = "".join(f"{number} command /{power_switch.PROGRAM}\n" for number in disks)
+        boards = stack.enter_context(PowerSwitch(lab.machines)).install(directory / "root", disks)
     members = small_members.make_members(project, debian.path, settings, lab, disks, drivers, boards)
     server = _start(members)
     rows = []

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from threading import Thread
 from types import TracebackType
 from typing import Self
 
+from openssi.core import files
 from openssi.core.qemu import Machine
 from openssi_build.lab.machines import HOST
 
@@ -45,7 +47,10 @@ class PowerSwitch:
         self._thread.join()
         self._server.server_close()
 
-    @property
-    def program(self) -> str:
-        """The text of the program."""
-        return f'#!/bin/sh\nexec wget -q -O - "http://{HOST}:{self._server.server_port}/$1/$2"\n'
+    def install(self, root: Path, numbers: Iterable[int]) -> str:
+        """Write the program into the tree ``root``, and return the lines that name it as the board of the nodes ``numbers``."""
+        (root / PROGRAM).parent.mkdir(exist_ok=True)
+        files.write_file(
+            root / PROGRAM, f'#!/bin/sh\nexec wget -q -O - "http://{HOST}:{self._server.server_port}/$1/$2"\n'
+        )
+        return "".join(f"{number} command /{PROGRAM}\n" for number in numbers)

@@ -41,18 +41,20 @@ def test_the_driver_of_the_hardware_comes_before_softdog(
     tmp_path: Path, device: str, holders: Sequence[str], printed: str
 ) -> None:
     make_watchdog(tmp_path, device, holders)
-    assert run.output([PROGRAM], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}).decode().split() == [printed]
+    assert run.output(
+        [PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}
+    ).decode().split() == [printed]
 
 
 def test_the_watchdog_of_a_management_board_has_no_entry_in_the_class_of_watchdogs(tmp_path: Path) -> None:
     for path in ("class/misc/watchdog", "module/ipmi_watchdog"):
         (tmp_path / "sys" / path).mkdir(parents=True)
-    printed = run.output([PROGRAM], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
+    printed = run.output([PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
     assert printed == b"ipmi_watchdog\n"
 
 
 @pytest.mark.parametrize("path", ["class", "class/misc/watchdog", "module/ipmi_watchdog"])
 def test_a_node_without_a_watchdog_that_we_can_load_is_told_how_to_get_one(path: str, tmp_path: Path) -> None:
     (tmp_path / "sys" / path).mkdir(parents=True)
-    status, _, error = run.run_status([PROGRAM], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
+    status, _, error = run.run_status([PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
     assert status == 1 and b"name it in /etc/modules" in error

@@ -40,11 +40,12 @@ def cluster(failover_cluster: Cluster) -> Cluster:
     return failover_cluster
 
 
-def test_two_nodes_that_vote_are_too_few_and_a_witness_is_the_third(cluster: Cluster) -> None:
-    with pytest.raises(Error, match="two nodes vote"):
-        failover_settings.list_members(cluster, FailoverSettings(DISK))
-    members = failover_settings.list_members(cluster, FailoverSettings(DISK, (3,)))
-    assert [node.number for node in members] == [1, 2, 3]
+def test_two_nodes_without_a_witness_never_trust_in_a_watchdog(cluster: Cluster) -> None:
+    files = failover_settings.engine_files(cluster, FailoverSettings(DISK, reserve_disk=True), TEMPLATES)
+    assert "two_node: 1" in files["etc/corosync/corosync.conf"]
+    assert "watchdog" not in files["etc/failover.cib"] + files["etc/failover.conf"]
+    levels = ElementTree.fromstring(files["etc/failover.cib"]).iter("fencing-level")
+    assert [level.get("devices") for level in levels] == ["disk", "manual"] * 2
 
 
 def test_a_machine_outside_votes_for_two_nodes_and_not_for_three(cluster: Cluster) -> None:

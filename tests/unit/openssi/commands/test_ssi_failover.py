@@ -131,3 +131,32 @@ def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
     (line,) = capsys.readouterr().err.splitlines()
     assert line.startswith("warning: node 2: has no card in the network of the CVIP 192.0.2.100")
+
+
+def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_watchdog(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    files.write_file(tmp_path / power_control.BOARDS, "1 ipmi 10.9.0.1 admin secret\n", mode=0o600)
+    monkeypatch.setattr(power_control, "check_boards", lambda *_: None)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: ["softdog"] if "watchdog" in argv else [])
+    assert run_command("ssi-failover", ["on", "--dry-run"], monkeypatch) == 0
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("warning: node 2: only you can fence it")
+
+
+@pytest.mark.parametrize(
+    ("words", "status", "file"),
+    [
+        ("--i-have-switched-it-off 2", 0, "switched-off.2"),
+        ("--i-have-switched-it-off 2 --dry-run", 0, "unfenced.2"),
+        ("--i-have-switched-it-off 1", 1, "unfenced.2"),
+        ("2", 2, "unfenced.2"),
+    ],
+)
+def test_a_node_counts_as_switched_off_only_if_the_engine_has_asked_for_it(
+    words: str, status: int, file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "run/ssi").mkdir(parents=True)
+    (tmp_path / "run/ssi/unfenced.2").touch()
+    assert run_command("ssi-failover", ["takeover", *words.split()], monkeypatch) == status
+    assert [path.name for path in tmp_path.glob("run/ssi/*.?")] == [file]

@@ -1,0 +1,118 @@
+"""Root failover with two nodes and no witness: neither takes the root before a board, or the administrator, has switched the other one off."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from support import lost_server, package_chroot
+from support.member_consoles import (
+    expect_no_reset,
+    find_server,
+    switch_all_off,
+    wait_for_engine,
+    wait_for_more,
+    wait_for_writers,
+)
+from support.tools import needs
+from support.waiting import PATIENCE_S, eventually
+
+from openssi.cluster import failover
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core.qemu import Machine
+from openssi_build.lab import mirrored_disks, small_members
+from openssi_build.lab.machines import Lab
+from openssi_build.lab.power_switch import PowerSwitch
+from openssi_build.lab.small_members import DISK, MIB, NODES, SERVES, SmallMembers
+from openssi_build.project import Project
+from openssi_build.upstream.chroot import Chroot
+
+pytestmark = pytest.mark.boot
+
+ASKS = "may still write to the root"
+EQUAL = "both copies of the root are equal"
+TAKEOVER = "ssi-failover takeover --i-have-switched-it-off {}\r"
+
+
+@pytest.fixture(scope="module")
+def debian(project: Project) -> Iterator[Chroot]:
+    """Debian with the engine's programs."""
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    with Chroot(package_chroot.machine_base(project.root, project.cache)) as session:
+        yield session
+
+
+def join(members: SmallMembers, *numbers: int) -> int:
+    """Switch the machines ``numbers`` on, wait until both nodes work, and return the number of the one that serves the root."""
+    for number in numbers:
+        members.start(number)
+    wait_for_writers(members.lab)
+    wait_for_engine(members.lab.machines[1], "node1 node2")
+    return find_server(members.lab)
+
+
+def part(server: Machine, other: Machine) -> None:
+    """Cut the interconnect, and wait until each node has asked for the administrator."""
+    counts = {machine: machine.text.count(ASKS) for machine in (server, other)}
+    server.monitor("set_link", name="inside", up=False)
+    for machine, count in counts.items():
+        wait_for_more(machine, ASKS, count)
+
+
+def test_boards_decide_for_the_server_and_take_the_root_from_one_that_hangs(
+    project: Project, debian: Chroot, tmp_path: Path
+) -> None:
+    settings = FailoverSettings(f"UUID={DISK}", token_ms=10000, watchdog_s=10)
+    with Lab(tmp_path, tmp_path, nice=-10) as lab, PowerSwitch(lab.machines) as switch:
+        disk = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
+        boards = switch.install(tmp_path / "root", (1, 2))
+        members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}, boards=boards)
+        first = join(members, 1, 2)
+        server, other = lab.machines[first], lab.machines[3 - first]
+
+        other.monitor("set_link", name="inside", up=False)
+        eventually(lambda: not (server.running and other.running), "a fence")
+        assert server.running and SERVES not in other.text
+        wait_for_engine(server, f"node{first}")
+        assert join(members, 3 - first) == first
+
+        server.monitor("stop")
+        lab.machines[3 - first].wait(SERVES, PATIENCE_S)
+        assert not server.running
+        lab.machines[3 - first].wait("WRITTEN ", PATIENCE_S)
+        lost_server.check_root(disk, switch_all_off(lab))
+
+
+def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_switched_one_node_off(
+    project: Project, debian: Chroot, tmp_path: Path
+) -> None:
+    settings = FailoverSettings(f"UUID={DISK}", token_ms=10000, copies=mirrored_disks.COPIES)
+    with Lab(tmp_path, tmp_path, nice=-10) as lab:
+        content = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
+        disks = mirrored_disks.make_mirrored_disks(debian, tmp_path, content)
+        members = small_members.make_members(project, debian.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        first = join(members, 1, 2)
+        server, other = lab.machines[first], lab.machines[3 - first]
+        wait_for_more(server, EQUAL, 0)
+
+        # A cable that is mended needs nobody.
+        part(server, other)
+        server.monitor("set_link", name="inside", up=True)
+        wait_for_more(server, EQUAL, 1)
+        assert join(members) == first
+
+        part(server, other)
+        written = server.text.count("WRITTEN ")
+        other.send(TAKEOVER.format(3 - first))  # the wrong node
+        other.send(f"then type here: {TAKEOVER.format(first)}")  # an echo of the question
+        expect_no_reset(lab, 20)
+        assert SERVES not in other.text and server.text.count("WRITTEN ") == written
+        server.kill()
+        other.send(TAKEOVER.format(first))
+        other.wait(SERVES, PATIENCE_S)
+        other.wait("WRITTEN ", PATIENCE_S)
+        switch_all_off(lab)
+
+        members.start(3 - first, "ssi.alone").wait("WRITTEN ", PATIENCE_S)
+        lost_server.check_root(f"{disks[3 - first]}?offset={MIB}", switch_all_off(lab))

@@ -1,0 +1,65 @@
+"""Small members of root failover, watched and given orders at their consoles."""
+
+from __future__ import annotations
+
+import re
+import time
+
+from openssi.core.qemu import Machine
+from openssi_build.lab.machines import Lab
+from openssi_build.lab.small_members import SERVES
+from support.waiting import PATIENCE_S, eventually
+
+
+def wait_for_writers(lab: Lab) -> None:
+    """Wait until each machine has written a further file."""
+    for machine in lab.machines.values():
+        wait_for_more(machine, "WRITTEN ", machine.text.count("WRITTEN "))
+
+
+def wait_for_more(machine: Machine, words: str, count: int) -> None:
+    """Wait until ``machine`` has printed ``words`` more than ``count`` times; fail if it ends."""
+    eventually(
+        lambda: machine.text.count(words) > count or not machine.running, f"{words} of {machine.name}", every=0.5
+    )
+    assert machine.running, machine.log
+
+
+def find_server(lab: Lab) -> int:
+    """Return the number of the one running machine that serves the root."""
+    texts = {number: machine.text for number, machine in lab.machines.items() if machine.running}
+    (server,) = (number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root"))
+    return server
+
+
+def type_in_layer(machine: Machine, line: str) -> None:
+    """Run ``line`` in the HA layer of ``machine``, and wait for its success."""
+    count = machine.text.count(f"{line}: 0")
+    machine.send(f"{line}\n")
+    wait_for_more(machine, f"{line}: 0", count)
+
+
+def expect_no_reset(lab: Lab, seconds: float) -> None:
+    """Fail if a machine is reset within ``seconds``."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        assert [machine.log for machine in lab.machines.values() if not machine.running] == []
+        time.sleep(1)
+
+
+def wait_for_engine(machine: Machine, online: str) -> None:
+    """Wait until the engine has the members ``online``, such as "node1 node2", and nothing left to do."""
+    count = machine.text.count("] SETTLED")
+    ready = f"crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
+    machine.send(f"""start /in-layer sh -c "until {ready}; do sleep 2; done"; echo '<5>SETTLED'\n""")
+    wait_for_more(machine, "] SETTLED", count)
+
+
+def switch_all_off(lab: Lab) -> set[str]:
+    """Take the cluster down in order, and return the files that its machines have ever reported as written."""
+    lab.machines[find_server(lab)].send("off\n")
+    for machine in lab.machines.values():
+        machine.wait_end(PATIENCE_S)
+    logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
+    assert "THE LOCK WAS GIVEN TWICE" not in logs
+    return set(re.findall(r"WRITTEN (\d-\d+)\.", logs))
