@@ -87,6 +87,18 @@ class Members(Tour):
         self.add(number)
         self.lab.machines[number].wait(PROMPT, BOOT_S)
 
+    def give_boot_device(self, number: int, options: str) -> None:
+        """Make the first partition of the node's own disk its boot device, with further ``options`` of ssi-chnode."""
+        self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
+        self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
+        self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
+
+    def move_root(self, number: int) -> None:
+        """Let node ``number`` serve the root."""
+        self.server(NUMBERS)
+        self.ok(f"ssi-failover move {number}", on=3)
+        assert self.server(NUMBERS) == number
+
     def shut_down(self, line: str, on: int) -> None:
         """Type ``line``, which takes the whole cluster down; each machine must end by itself, not by its watchdog."""
         self.lab.machines[on].send(f"{line}\n")
@@ -114,9 +126,7 @@ class Members(Tour):
 
     def switch_failover_off(self) -> None:
         """Let node 1 serve the root, switch root failover off, and restart all."""
-        if self.server(NUMBERS) != 1:
-            self.ok("ssi-failover move 1", on=3)
-            assert self.server(NUMBERS) == 1
+        self.move_root(1)
         self.ok("ssi-failover off")
         self.shut_down("ssi-shutdown -r -t 1500", on=1)
 
@@ -203,7 +213,7 @@ def members(
     packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nginx", *COMPILER]
     disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
     run.run(["cp", "--sparse=always", disk, directory / "shared.img"])
-    for name in ("node1", "node2", "node3", "home"):
+    for name in ("node1", "node2", "node3", "node4", "home"):
         empty(directory / f"{name}.img", 512 * 2**20)
     with Lab(directory, built_repo, nice=-10) as lab:  # as in tests/boot/test_failover.py
         steps = guide.read_guide(root, built_repo, lab.url, machines.CARD, machines.NETWORK)
@@ -318,9 +328,7 @@ def test_root_failover_is_switched_on(members: Members) -> None:
     members.ok("ssi-create --yes --root-failover yes")
     members.ok("echo i6300esb >>/etc/modules; onall modprobe i6300esb")
     for number, reaches in ((1, ""), (2, "--failover"), (3, "")):
-        members.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
-        members.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
-        members.ok(f"ssi-chnode {number} {reaches} --device /dev/sda1")
+        members.give_boot_device(number, reaches)
     members.ok(f"mkfs.ext4 -q -U {HOME} /dev/vdb")
     members.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
     members.switch_failover_on()
@@ -372,6 +380,27 @@ def test_a_client_outside_of_the_cluster_keeps_its_lock_when_the_root_moves(
     members.ok("sed -i /^cvip/d /cluster/etc/cluster.toml && onall systemctl restart openssi-cvip")
 
 
+def test_a_fourth_member_comes_and_goes_while_the_root_is_served(members: Members) -> None:
+    members.needs("started")
+    members.move_root(1)
+    members.add_machine(4)
+    members.ok("sed -i 's/x-ssi.node=1:2/&:4/' /etc/fstab")
+    members.give_boot_device(4, "--failover")
+    members.lab.machines[4].send("reboot\n")
+    members.lab.machines[4].wait_end(BOOT_S)
+    members.switch_on(4, "own")
+    members.lab.machines[4].wait(PROMPT, BOOT_S)
+    assert members.server((*NUMBERS, 4)) == 1
+    members.ok("sed -i 's/x-ssi.node=1:2:4/x-ssi.node=1:2/' /etc/fstab")
+    members.ok("ssi-chnode 4 --no-failover", on=4)
+    members.ok("! ssi-failover | grep 'node 4' && ! onnode 4 pidof corosync sbd")
+    fourth = members.lab.machines.pop(4)
+    fourth.send("poweroff\n")
+    fourth.wait("reboot: Power down", BOOT_S)
+    fourth.kill()
+    members.ok("ssi-rmnode --yes --force 4")
+
+
 def test_a_server_that_is_cut_off_resets_itself_before_another_one_serves(members: Members) -> None:
     members.needs("started")
     first = members.server(NUMBERS)
@@ -414,8 +443,7 @@ def test_the_root_gets_a_copy_on_another_machine_which_takes_over(members: Membe
 
 def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members) -> None:
     members.needs("copies")
-    if members.server(NUMBERS) != 1:
-        members.ok("ssi-failover move 1", on=3)
+    members.move_root(1)
     members.lab.machines[2].kill()
     assert members.copy
     empty(members.copy, members.copy.stat().st_size)

@@ -217,15 +217,17 @@ def make_images(root: Path) -> None:
             )
 
 
+def has_own_network(root: Path, number: int) -> bool:
+    """Return True if node ``number`` can start from the root's disk: Debian configures its network then, not our boot image."""
+    path = configuration.node_directory(root, number) / "etc/network/interfaces"
+    return not path.exists() or path.read_text(errors="replace") != INTERFACES
+
+
 def require_own_network(cluster: Cluster) -> None:
-    """Raise Error unless the init node can start from the root's disk: Debian configures its network then, not our boot image."""
-
-    def lacks_network(node: Node) -> bool:
-        path = configuration.node_directory(cluster.root, node.number) / "etc/network/interfaces"
-        return path.exists() and path.read_text(errors="replace") == INTERFACES
-
-    if lacks_network(cluster.init_node):
-        first = next((node.number for node in cluster.nodes if node.initnode and not lacks_network(node)), "N")
+    """Raise Error unless the init node has_own_network()."""
+    if not has_own_network(cluster.root, cluster.init_node.number):
+        able = [node.number for node in cluster.nodes if node.initnode]
+        first = next((number for number in able if has_own_network(cluster.root, number)), "N")
         raise Error(
             f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot start it from the root's disk",
             hint=f"ssi-failover move {first} first",

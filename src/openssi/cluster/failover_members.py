@@ -1,4 +1,4 @@
-"""Changes of nodes while root failover is on: the engine reads its members from the boot image, and never from the table."""
+"""Changes of the table that root failover cannot follow; for those that it can see failover_update."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd import codecs
 
-_OFF = 'ssi-failover off, and a restart of the cluster, first: see "Change the members" in README.hardmounts'
+_HINT = 'see "Change the members" in README.hardmounts'
 
 
 def require_no_member(root: Path, number: int) -> None:
@@ -20,7 +20,7 @@ def require_no_member(root: Path, number: int) -> None:
     settings = failover_settings.read_failover_settings(root)
     named = (*settings.witnesses, *(copy.node for copy in settings.copies)) if settings else ()
     if number in named or _list_roles(root, number):
-        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=_OFF)
+        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=_HINT)
 
 
 def check_member_change(root: Path, old: Node, new: Node) -> None:
@@ -28,7 +28,8 @@ def check_member_change(root: Path, old: Node, new: Node) -> None:
     if new.initnode and not old.initnode:
         require_root_copy(root, new.number)
     readdressed, unbootable = new.ip != old.ip, old.bootdev and not new.bootdev
-    demoted = old.initnode and not new.initnode
+    # After ssi-failover off the engine runs until the restart, and is told nothing any more.
+    demoted = old.initnode and not new.initnode and failover_settings.read_failover_settings(root) is None
     roles = _list_roles(root, old.number) if readdressed or unbootable or demoted else []
     for refused, reason in (
         (readdressed and roles, f"the engine knows it as {old.ip}"),
@@ -36,22 +37,20 @@ def check_member_change(root: Path, old: Node, new: Node) -> None:
         (demoted and any(roles), "the engine would still give it the root"),
     ):
         if refused:
-            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=_OFF)
+            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=_HINT)
 
 
 def require_root_copy(root: Path, number: int) -> None:
     """Raise Error if DRBD mirrors the root between two nodes, and node ``number`` is neither."""
     settings = failover_settings.read_failover_settings(root)
     if settings and not settings.partitions_of(number):
-        raise Error(f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=_OFF)
+        raise Error(f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=_HINT)
 
 
-def list_next_steps(root: Path, node: Node) -> Iterator[str]:
-    """Yield a line for each step that ``node``, which has just got the init flag, needs before it can take the root."""
+def list_next_steps(node: Node) -> Iterator[str]:
+    """Yield a line if ``node``, which has just got the init flag, cannot take the root yet."""
     if node.bootdev is None:
         yield f"It may take over the root, so it needs a local boot device: ssi-chnode {node.number} --device DEVICE"
-    if failover_settings.read_failover_settings(root):
-        yield "The engine of root failover does not give it the root yet: ssi-failover update, then ssi-shutdown -r"
 
 
 def _list_roles(root: Path, number: int) -> list[bool]:

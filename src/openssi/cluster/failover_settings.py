@@ -5,6 +5,7 @@ The engine is Debian's: corosync.conf(5) says who votes, pacemaker's CIB who may
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Sized
 from dataclasses import dataclass
@@ -24,10 +25,12 @@ VARIANT = "failover"  # the members' boot image of each kernel: VERSION@failover
 KEY = Path("cluster/etc/openssi-initrd.img-failover-key")
 LAYER = Path("var/lib/openssi/failover.img")  # the HA layer in that image
 MEMBERS = "etc/failover.members"  # in the layer: number, address, and 1 if it may serve the root
+LAYER_SETTINGS, CIB = "etc/failover.conf", "etc/failover.cib"  # there, too
 IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a member
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
 SERVED = "/dev/drbd0"  # the copy of the root that is served
+BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
 _DEVICE = re.compile(r"UUID=[0-9a-fA-F-]+")
 _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
 
@@ -166,17 +169,33 @@ def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) 
     boards = {board.node for board in power_control.read_boards(cluster.root)} & {node.number for node in members}
     reserved = [node for node in members if node.initnode and settings.reserve_disk]
     words = {"cluster": cluster, "settings": settings, "members": members, "boards": boards, "reserved": reserved}
-    words["pair"] = pair = settings.is_pair(members)
+    words["pair"] = settings.is_pair(members)
     environment = open_templates(templates)
     mirror = {copy.node: f"{copy.disk} {copy.metadata}" for copy in settings.copies}
     lines = [f"{node.number} {node.ip} {mirror[node.number]}\n" for node in members if node.number in mirror]
     return ({"etc/failover.mirror": "".join(lines)} if lines else {}) | {
         "etc/corosync/corosync.conf": environment.get_template("corosync.conf.j2").render(words),
-        "etc/failover.cib": environment.get_template("cib.xml.j2").render(words),
-        # patience: in this time, a node that is cut off knows it
-        "etc/failover.conf": f"address={cluster.service_address}\npatience={3 * (settings.token_ms + 650 * len(members)) // 1000}\n"
-        + ("" if pair else f"watchdog={settings.watchdog_s}\n")
-        + (f"reserved={settings.device}\n" if reserved else ""),
+        CIB: environment.get_template("cib.xml.j2").render(words),
+        LAYER_SETTINGS: _format_layer_settings(cluster, settings, members, templates),
         MEMBERS: "".join(f"{node.number} {node.ip} {int(node.initnode)}\n" for node in members),
         "etc/hosts": "".join(f"{node.ip} node{node.number}\n" for node in members),
     }
+
+
+def _format_layer_settings(cluster: Cluster, settings: FailoverSettings, members: Sized, templates: Path) -> str:
+    fixed = [
+        *(cluster.service_address, settings.served_device, settings.token_ms, settings.watchdog_s),
+        *(settings.witness_host, settings.reserve_disk),
+        *power_control.list_board_programs(power_control.read_boards(cluster.root)),
+        *(path.read_text() for path in sorted(templates.glob("*.j2"))),
+    ]
+    values = {
+        "address": cluster.service_address,
+        "patience": 3
+        * (settings.token_ms + 650 * len(members))
+        // 1000,  # seconds until a node knows that it is cut off
+        "watchdog": None if settings.is_pair(members) else settings.watchdog_s,
+        "reserved": settings.device if settings.reserve_disk else None,
+        "fixed": hashlib.sha256(repr(fixed).encode()).hexdigest(),  # of all that a running engine cannot be told
+    }
+    return "".join(f"{key}={value}\n" for key, value in values.items() if value)

@@ -19,6 +19,11 @@ def root_directory() -> Path:
     return Path(os.environ.get("OPENSSI_ROOT", "/"))
 
 
+def print_warning(line: str) -> None:
+    """Print ``line`` as a warning, on standard error."""
+    print(f"warning: {line}", file=sys.stderr)
+
+
 def call_main(main: Main, name: str) -> int:
     """Run ``main`` on the arguments of this process and return the exit status.
 

@@ -10,6 +10,7 @@ from openssi.cluster import (
     configuration,
     differences,
     failover_members,
+    failover_update,
     localboot,
     node_requests,
     nodes,
@@ -18,7 +19,7 @@ from openssi.cluster import (
 from openssi.cluster.cluster_view import require_down
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
 from openssi.core.errors import Error
@@ -60,37 +61,45 @@ def main(argv: Sequence[str]) -> int:
         node_requests.replace_node_fields(node, bootdev=device)  # checked before the node is asked
         device = localboot.stable_device_name(node, device)
     changed = _changed_node(cluster, node, device, options)
+    node_requests.check_changed_node(cluster, changed, options.nodename)
+    table = [changed if other == node else other for other in cluster.nodes]
+    update = failover_update.plan_table_change(cluster, table, print_warning, dry=options.dry_run)
+    if update and changed.ip != node.ip:
+        raise Error(f"node {node.number}: joins root failover", hint="change its address first, and restart it")
     if options.dry_run:
-        print("\n".join(_difference(cluster, node, changed, options) or ["nothing changes"]))
+        lines = _difference(cluster, node, changed, options) + ([update.line] if update else [])
+        print("\n".join(lines or ["nothing changes"]))
         return 0
     if changed.ip != node.ip and not options.force:
         # Nothing reaches the node at the new address before it has booted with it.
-        node_requests.check_changed_node(cluster, changed, options.nodename)
         require_down(cluster, node, print)
         obstacles.require_free_addresses(cluster, [changed])
-    unchanged = changed == node
-    if not unchanged or options.nodename:
+    if update and not changed.initnode:
+        failover_update.apply_failover_update(update, print, print_warning)
+    if changed != node or options.nodename:
         changed = nodes.change_node(root, node, changed, options.nodename, print)
         print(f"node {node.number}: {changed.line.strip()}")
-    if device and device != "none":
-        cluster = configuration.load_cluster(root)
-        changed = cluster.node(node.number)
-        if not localboot.has_boot_device(cluster, changed):
-            later = "; it boots from the device with root failover: ssi-failover on"
-            print(
-                f"node {node.number} is the init node: Debian keeps its /boot"
-                f"{later if cluster.settings.root_failover else ''}"
-            )
-            return 0
-        for line in localboot.install_boot_device(cluster, changed):
-            print(line)
-        print(f"node {node.number} boots from {options.device} of its own ({device}); ssi-ksync keeps it up to date")
-    if changed.initnode and not node.initnode:
-        for line in failover_members.list_next_steps(root, changed):
-            print(line)
-    if unchanged and not options.nodename and not device:
+    elif not device:
         print("nothing changed")
+    if update and changed.initnode:
+        failover_update.apply_failover_update(update, print, print_warning)
+    elif device and device != "none":
+        _install_device(configuration.load_cluster(root), changed, options.device)
+    for line in failover_members.list_next_steps(changed) if changed.initnode and not node.initnode else ():
+        print(line)
     return 0
+
+
+def _install_device(cluster: Cluster, node: Node, name: str) -> None:
+    if not localboot.has_boot_device(cluster, node):
+        later = "; it boots from the device with root failover: ssi-failover on"
+        print(
+            f"node {node.number} is the init node: Debian keeps its /boot{later if cluster.settings.root_failover else ''}"
+        )
+        return
+    for line in localboot.install_boot_device(cluster, node):
+        print(line)
+    print(f"node {node.number} boots from {name} of its own ({node.bootdev}); ssi-ksync keeps it up to date")
 
 
 def _changed_node(cluster: Cluster, node: Node, device: str | None, options: argparse.Namespace) -> Node:
@@ -114,7 +123,6 @@ def _changed_node(cluster: Cluster, node: Node, device: str | None, options: arg
 
 
 def _difference(cluster: Cluster, node: Node, changed: Node, options: argparse.Namespace) -> list[str]:
-    node_requests.check_changed_node(cluster, changed, options.nodename)
     lines = []
     if changed != node or options.nodename:
         lines = differences.change_difference(cluster, changed, options.nodename)

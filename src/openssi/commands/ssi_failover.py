@@ -7,15 +7,13 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from openssi.cluster import (
-    boot_services,
     configuration,
-    derived_files,
     failover,
     failover_engine,
     failover_settings,
+    failover_update,
     localboot,
     moved_filesystems,
     power_control,
@@ -24,7 +22,7 @@ from openssi.cluster import (
 )
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
@@ -32,7 +30,6 @@ from openssi.core.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test")
-_BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
 
 
 def _parser() -> Parser:
@@ -126,7 +123,7 @@ def main(argv: Sequence[str]) -> int:
         case "test":
             node = cluster.find(options.node)
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
-                raise Error(f"node {node.number}: {_BY_HAND}", hint="see README.hardmounts")
+                raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
             print(failover_engine.fence_node(node, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
@@ -144,8 +141,8 @@ def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
 
 def _check_fences(cluster: Cluster, number: int) -> None:
     """Check without the engine that node ``number`` has a watchdog, and that its management board answers."""
-    if len(cluster.nodes) > 2 or not power_control.read_boards(cluster.root):  # two with boards need none
-        print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], _warn))}")
+    if len(cluster.nodes) > 2:  # two alone need none; with a witness outside, ssi-failover on asks for it
+        print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], print_warning))}")
     askers = sorted({*_able(cluster), number})
     if boards := [board for board in power_control.read_boards(cluster.root) if board.node == number]:
         power_control.check_boards(askers, boards)
@@ -161,10 +158,6 @@ def _move(cluster: Cluster, settings: FailoverSettings | None, options: argparse
         _require_other_copy(cluster)
     print(failover_engine.move_root(_able(cluster), target, dry=options.dry_run))
     return 0
-
-
-def _warn(line: str) -> None:
-    print(f"warning: {line}", file=sys.stderr)
 
 
 def _able(cluster: Cluster) -> set[int]:
@@ -197,19 +190,21 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
         able = member.number in _able(cluster)
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")
         if failover_engine.awaits_administrator(cluster.root, member.number):
-            _warn(f"the engine waits for it, or for: ssi-failover takeover --i-have-switched-it-off {member.number}")
+            print_warning(
+                f"the engine waits for it, or for: ssi-failover takeover --i-have-switched-it-off {member.number}"
+            )
     for line in moved_filesystems.list_missing(cluster) if serving else []:
-        _warn(f"node {serving[0]} cannot mount {line}")
+        print_warning(f"node {serving[0]} cannot mount {line}")
     for line in failover_engine.list_failed_fences(report):
-        _warn(line)
+        print_warning(line)
     if other:
-        _warn(f"the other copy of the root cannot be served: {other}")
+        print_warning(f"the other copy of the root cannot be served: {other}")
     voters = [member.online for member in members]
     if settings.witness_host:
         voters.append(failover_engine.witness_votes())
         print(f"witness {settings.witness_host}: {'votes' if voters[-1] else 'does not answer'}")
     if sum(voters) <= (1 if settings.is_pair(members) else len(voters) // 2 + 1):
-        _warn(f"{sum(voters)} of {len(voters)} vote: the next failure stops the cluster")
+        print_warning(f"{sum(voters)} of {len(voters)} vote: the next failure stops the cluster")
     return 0 if serving else 1
 
 
@@ -235,45 +230,15 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
 
 def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_copies: bool = False) -> None:
     """Check that each member can take part, then write what it boots from; ``new_copies``: the root gets other disks."""
-    members = failover_settings.list_members(cluster, settings)
-    for node in members:
-        if node.bootdev is None:
-            raise Error(
-                f"node {node.number}: has no boot device of its own, and nobody serves boot files before there is a root",
-                hint=f"ssi-chnode {node.number} --device DEVICE",
-            )
-    moved = moved_filesystems.list_moved(cluster, members, settings)
-    devices = [entry.device for entry in moved]
-    drivers = failover.list_drivers(members, settings, devices, _warn)
-    for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
-        failover.require_shared_disk(members, filesystem)
-    if not dry:  # it writes a key to the disk, and removes it
-        failover.require_reservations(members, settings)
-    power_control.check_boards([node.number for node in members], power_control.read_boards(cluster.root))
+    update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
     for line in (*failover.list_lost_mounts(cluster), *_list_missing_cards(cluster)):
-        _warn(line)
-    for node in failover_settings.list_fenced_by_hand(cluster, settings):
-        _warn(f"node {node.number}: {_BY_HAND}: the root is not taken from it by itself (see README.hardmounts)")
-    names = ", ".join(str(node.number) for node in members)
+        print_warning(line)
     if dry:
-        print(f"! node {names}: boot image with the HA layer and {' '.join(drivers)}, onto their boot devices")
+        print(update.line)
         return
     if new_copies:
         root_copies.prepare_copies(cluster, settings.copies)
-    with configuration.lock_cluster(cluster.root):
-        failover.write_configuration(cluster, settings, drivers, moved, print)
-        derived_files.refresh_derived_files(cluster)
-    if failover_settings.is_member(cluster.root):
-        moved_filesystems.mount_moved(cluster)
-    else:
-        failover.keep_card(cluster)
-    failover.make_images(cluster.root)
-    for node in members:
-        for line in localboot.install_boot_device(cluster, node):
-            print(f"node {node.number}: {line}")
-    failover.put_grub_aside(cluster.root)
-    _sync_tree(cluster.root)
-    print(f"node {names} take part in root failover from their next boot on: restart all together, ssi-shutdown -r")
+    failover_update.apply_failover_update(update, print, print_warning)
 
 
 def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
@@ -309,13 +274,4 @@ def _remove(cluster: Cluster) -> None:
     if not failover_settings.is_member(cluster.root):
         failover.restore_grub(cluster.root)
     print("\n".join(localboot.update_boot_devices(cluster)))
-    _sync_tree(cluster.root)
-
-
-def _sync_tree(root: Path) -> None:
-    """Let the tftp tree follow the members' images. They boot from their own devices: a failure here undoes nothing."""
-    try:
-        with configuration.lock_cluster(root):
-            boot_services.sync_boot_server(configuration.load_cluster(root))
-    except (Error, OSError) as problem:
-        _warn(f"{problem}; run ssi-ksync")
+    failover_update.sync_members_images(cluster.root, print_warning)

@@ -5,9 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, differences, failover_members, node_sets, nodes, placement
+from openssi.cluster import (
+    configuration,
+    differences,
+    failover_members,
+    failover_update,
+    node_sets,
+    nodes,
+    placement,
+)
 from openssi.cluster.cluster_view import require_down
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
 from openssi.core.errors import Error
@@ -33,9 +41,13 @@ def main(argv: Sequence[str]) -> int:
     if cluster.init_node in targets:
         number = cluster.init_node.number
         raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
-    for node in targets:
+    table = [node for node in cluster.nodes if node not in targets]
+    update = failover_update.plan_table_change(cluster, table, print_warning, dry=options.dry_run)
+    for node in [] if update else targets:
         failover_members.require_no_member(root, node.number)
     if options.dry_run:
+        if update:
+            print(update.line)
         for node in targets:
             print("\n".join(differences.remove_difference(cluster, node.number)))
         return 0
@@ -49,6 +61,8 @@ def main(argv: Sequence[str]) -> int:
     # A faulty file is named before the first change.
     port_weights.read_cvip_settings(root)
     placement.read_loadlevel_settings(root)
+    if update:
+        failover_update.apply_failover_update(update, print, print_warning)
     for node in targets:
         name = cluster.name_of(node.number)
         nodes.remove_node(root, node.number, print)

@@ -141,15 +141,15 @@ class SmallMembers:
 
     def start(self, number: int, word: str = "") -> Machine:
         """Switch the machine of node ``number`` on, with a further ``word`` for its boot image."""
-        node, console = NODES[number - 1], host_architecture().console
-        entry = f"ssi.node={number} ssi.mac={node.mac} ssi.ip={node.ip}/24 ssi.server=10.10.0.100 init=/init {word}"
+        mac, console = machine_mac(number), host_architecture().console
+        entry = f"ssi.node={number} ssi.mac={mac} ssi.ip=10.10.0.{number}/24 ssi.server=10.10.0.100 init=/init {word}"
         argv = [
             *qemu_command(f"node{number}", memory_mib=640),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
             "-append", f"console={console} quiet loglevel=6 panic=5 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
             "-netdev", f"vde,id=inside,sock={self.lab.switch}",
-            "-device", f"virtio-net-pci,netdev=inside,mac={node.mac},romfile=",
+            "-device", f"virtio-net-pci,netdev=inside,mac={mac},romfile=",
         ]  # fmt: skip
         if disk := self.disks.get(number):
             argv += ["-drive", f"if=none,id=disk,format=raw,file={disk},cache=unsafe,file.locking=off"]

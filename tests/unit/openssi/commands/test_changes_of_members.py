@@ -1,23 +1,36 @@
-"""ssi-addnode, ssi-chnode and ssi-rmnode with root failover: the engine knows its members from its boot image alone."""
+"""ssi-addnode, ssi-chnode and ssi-rmnode with root failover: what the running engine is told, in which order, and what is refused."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+import shutil
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 from support import clusters, machine_tree
 from support.commands import run_command
+from support.tools import ROOT
 
-from openssi.cluster import failover, failover_settings, nodes, obstacles
+from openssi.cluster import (
+    configuration,
+    engine_members,
+    failover,
+    failover_settings,
+    localboot,
+    nodes,
+    obstacles,
+    remote_commands,
+)
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.node_requests import NodeRequest
 from openssi.core import files, run
-from openssi.initrd import cpio
+from openssi.core.errors import Error
+from openssi.initrd import cpio, failover_layer
 
 SETTINGS = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
 MEMBERS = b"1 10.0.0.1 1\n2 10.0.0.2 1\n3 10.0.0.3 0\n"
 ADD = "ssi-addnode --yes --failover --mac 52:54:00:00:00:05"
+JOIN = "ssi-chnode 4 --failover --device UUID=4"
 LAYER = "var/lib/openssi/failover.img"
 
 
@@ -40,26 +53,146 @@ def call(line: str, monkeypatch: pytest.MonkeyPatch) -> int:
     return run_command(command, words, monkeypatch)
 
 
+@dataclass
+class Engine:
+    """The members as they answer: the engine's ``view``, and each order that they got, with the table's lines at that time."""
+
+    root: Path
+    view: str = ""
+    failing: str = "no word"
+    orders: list[tuple[str, str]] = field(default_factory=list)
+
+    def start(self, online: str) -> None:
+        settings = failover_settings.read_failover_settings(self.root)
+        assert settings
+        texts = failover_settings.engine_files(
+            configuration.load_cluster(self.root), settings, ROOT / "failover/templates"
+        )
+        self.view = f"{texts[failover_settings.MEMBERS]}{texts[failover_settings.LAYER_SETTINGS]}{online} "
+        self.orders.clear()
+
+    def answer(self, number: int, argv: list[str], **_: str) -> list[str]:
+        if self.failing in argv:
+            raise Error("lost")
+        self.orders.append((f"{number}: {' '.join(argv)}", (self.root / "etc/clustertab").read_text()))
+        return self.view.splitlines() if "crm_node -p" in argv[-1] else []
+
+    def asked(self, words: str) -> list[int]:
+        return [int(order[0]) for order, _ in self.orders if words in order]
+
+
+@pytest.fixture
+def engine(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Engine:
+    """It runs on nodes 1 to 3. Images have the layer's texts alone."""
+
+    def pack_layer(_: Path, texts: dict[str, str], **__: object) -> bytes:
+        return cpio.pack_cpio([cpio.file_entry(name, text.encode()) for name, text in texts.items()], date=0)
+
+    shutil.copytree(ROOT / "failover", tree / failover_layer.DATA, ignore=shutil.ignore_patterns("layer", "system"))
+    (tree / "etc/fstab").touch()
+    engine = Engine(tree)
+    engine.start("node1 node2 node3")
+    monkeypatch.setattr(remote_commands, "ask_node", engine.answer)
+    monkeypatch.setattr(failover_layer, "pack_layer", pack_layer)
+    monkeypatch.setattr(failover, "make_images", lambda _: None)
+    monkeypatch.setattr(localboot, "stable_device_name", lambda _, device: device)
+    monkeypatch.setattr(localboot, "install_boot_device", lambda _, node: engine.answer(node.number, ["boot device"]))
+    return engine
+
+
 @pytest.mark.parametrize(
-    "line",
+    ("line", "says"),
     [
-        "ssi-rmnode 2 --force",
-        "ssi-rmnode 2 --dry-run",
-        "ssi-rmnode 3,4 --force",
-        "ssi-chnode 2 --no-failover",
-        "ssi-chnode 2 --no-failover --dry-run",
-        "ssi-chnode 2 --ip 10.0.0.22",
-        "ssi-chnode 3 --ip 10.0.0.33 --force",
-        "ssi-chnode 3 --device none",
+        ("ssi-rmnode 2 --force", "one node can serve the root"),
+        ("ssi-rmnode 2 --dry-run", "one node can serve the root"),
+        ("ssi-rmnode 3,4 --force", "runs with a majority"),
+        ("ssi-chnode 2 --no-failover", "one node can serve the root"),
+        ("ssi-chnode 2 --ip 10.0.0.22", "the engine knows it as 10.0.0.2"),
+        ("ssi-chnode 3 --ip 10.0.0.33 --force", "the engine knows it as 10.0.0.3"),
+        ("ssi-chnode 3 --device none", "it starts the engine from its boot device"),
+        (f"{JOIN} --ip 10.0.0.44 --force", "change its address first"),
     ],
 )
-def test_a_member_stays_as_the_engine_knows_it(
-    line: str, tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_a_change_that_the_engine_cannot_follow_is_refused(
+    line: str, says: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    before = machine_tree.picture(tree)
+    before = machine_tree.picture(engine.root)
     assert call(line, monkeypatch) == 1
-    assert "a member of root failover" in (error := capsys.readouterr().err) and "ssi-failover off" in error
-    assert machine_tree.picture(tree) == before
+    assert says in capsys.readouterr().err
+    assert machine_tree.picture(engine.root) == before
+
+
+@pytest.mark.parametrize("leave", ["ssi-chnode 4 --no-failover", "ssi-rmnode 4 --force"])
+def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
+    leave: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call(f"{JOIN} --dry-run", monkeypatch) == 0 and not engine.asked("cpio")
+    assert call(JOIN, monkeypatch) == 0
+    assert "onnode 4 reboot" in capsys.readouterr().out
+    assert (engine.asked("boot device"), engine.asked("cpio")) == ([1, 2, 3, 4], [2, 3, 1])
+    table = (engine.root / "etc/clustertab").read_text()
+    assert {lines for order, lines in engine.orders if "cibadmin" in order} == {table}
+
+    engine.start("node1 node2 node3 node4")
+    engine.failing = "corosync-cfgtool"
+    assert call(leave, monkeypatch) == 1
+    assert (engine.root / "etc/clustertab").read_text() == table
+    assert not (engine.root / engine_members.CHANGE).exists()
+    assert engine.asked("failover/end") == [4]
+    engine.failing = "no word"
+    assert call(leave, monkeypatch) == 0
+    assert engine.asked("--remove node4") == [1]
+    assert [node.number for node in configuration.load_cluster(engine.root).nodes if node.initnode] == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("line", "online", "token_ms", "says"),
+    [
+        ("ssi-rmnode 3 --force", "node1 node2 node3", 3000, "2 of 4 members would vote"),
+        ("ssi-rmnode 3 --force", "node1 node2 node3 node4", 4000, "runs with other settings"),
+        ("ssi-chnode 1 --no-failover", "node1 node2 node3 node4", 3000, "init"),
+    ],
+)
+def test_no_member_leaves_that_the_others_need(
+    line: str,
+    online: str,
+    token_ms: int,
+    says: str,
+    engine: Engine,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert call(JOIN, monkeypatch) == 0
+    engine.start(online)
+    (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, token_ms=token_ms).text)
+    assert call(line, monkeypatch) == 1
+    assert says in capsys.readouterr().err and not engine.asked("boot device")
+
+
+def test_an_update_leaves_its_quorum_to_a_node_that_serves_alone(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine.start("node1")
+    assert call("ssi-failover update", monkeypatch) == 0
+    assert engine.asked("cibadmin") and not engine.asked("corosync-cfgtool")
+
+
+def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def answer(number: int, argv: list[str], **_: str) -> list[str]:
+        return engine.answer(number, argv) + ["fixed=old"] * (number == 3)
+
+    monkeypatch.setattr(remote_commands, "ask_node", answer)
+    assert call("ssi-failover update", monkeypatch) == 0
+    assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("cibadmin")
+
+
+def test_a_witness_is_replaced_and_then_removed(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
+    assert call("ssi-failover on --witness 4", monkeypatch) == 0
+    assert (engine.asked("boot device"), engine.asked("failover/end")) == ([4, 1, 2, 4, 3], [3])
+    assert call("ssi-rmnode 3 --force", monkeypatch) == 0
 
 
 def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(
@@ -79,27 +212,19 @@ def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(
 def test_what_the_engine_does_not_know_can_be_changed(monkeypatch: pytest.MonkeyPatch) -> None:
     for line in (
         "ssi-chnode 2 --mac 52:54:00:00:00:22 --nodename moon",
-        "ssi-chnode 3 --failover",
-        "ssi-chnode 3 --no-failover",
         "ssi-chnode 4 --failover --ip 10.0.0.44 --force",
         "ssi-rmnode 4 --force",
     ):
         assert call(line, monkeypatch) == 0, line
 
 
-@pytest.mark.parametrize(
-    ("line", "device"), [(ADD, True), ("ssi-chnode 4 --failover", True), ("ssi-chnode 3 --failover", False)]
-)
-@pytest.mark.parametrize("on", [True, False])
+@pytest.mark.parametrize("line", [ADD, "ssi-chnode 4 --failover"])
+@pytest.mark.usefixtures("tree")
 def test_a_node_that_may_take_the_root_is_told_what_must_follow(
-    line: str, device: bool, on: bool, tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    line: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    if not on:
-        failover.remove_configuration(tree)
     assert call(line, monkeypatch) == 0
-    printed = capsys.readouterr().out
-    assert ("needs a local boot device" in printed) == device
-    assert ("ssi-failover update, then ssi-shutdown -r" in printed) == on
+    assert "needs a local boot device" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("line", [ADD, "ssi-chnode 4 --failover"])

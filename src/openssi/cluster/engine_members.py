@@ -1,0 +1,147 @@
+"""The members of the running HA engine, and the commands that change them while it serves the root."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from xml.etree import ElementTree
+
+from openssi.cluster import remote_commands
+from openssi.cluster.failover_settings import CIB, IN_LAYER, LAYER_SETTINGS, MEMBERS
+from openssi.core.errors import Error
+from openssi.initrd import codecs, cpio
+
+CHANGE = "cluster/etc/failover-change.cpio"  # with the secrets; only while the members read it
+_CONFIGURATION = "etc/failover.configuration"  # in that archive: the CIB without its epoch
+_OF_A_MEMBER = (
+    "power-",
+    "never-on-",
+    "no-disk-on-",
+    "disk-then-",
+    "watchdog-then-",
+    "manual-then-",
+)  # ids in cib.xml.j2
+_OBJECTS = ("primitive", "rsc_location", "fencing-level")
+_QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c 'cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p'"
+# By renames: an agent may read these files at any moment.
+_UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
+_LEAVE = "/lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
+
+Step = tuple[int, list[str]]  # a node, and the command to run there
+
+
+@dataclass(frozen=True)
+class EngineView:
+    """What an engine knows: each member's address and right to serve the root, by number, and the members that are ``online``.
+
+    Two with the same ``fixed`` differ only in what can change while they run. A ``pair`` is two members without a witness.
+    """
+
+    members: Mapping[int, tuple[str, bool]]
+    online: frozenset[int]
+    fixed: str
+    pair: bool
+
+
+def parse_engine_view(text: str) -> EngineView:
+    """Return the view in ``text``: the layer's MEMBERS and LAYER_SETTINGS, and the line of ``crm_node -p`` if it runs."""
+    members = {int(number): (ip, able == "1") for number, ip, able in re.findall(r"(?m)^(\d+) (\S+) ([01])$", text)}
+    online = re.findall(r"\d+", " ".join(re.findall(r"(?m)^(?:node\d+ ?)+$", text)))
+    values = dict(re.findall(r"(?m)^(\w+)=(.*)$", text))
+    return EngineView(members, frozenset(map(int, online)), values.get("fixed", ""), "watchdog" not in values)
+
+
+def query_engine_view(number: int) -> EngineView | None:
+    """Return the view of the engine on node ``number``, None if it has booted without one.
+
+    Its ``fixed`` is empty unless all members that are online have the same: some may have restarted since a change.
+    """
+
+    def ask(member: int) -> EngineView:
+        return parse_engine_view("\n".join(remote_commands.ask_node(member, ["sh", "-c", _QUERY])))
+
+    view = ask(number)
+    if any(ask(other).fixed != view.fixed for other in sorted(view.online - {number})):
+        return replace(view, fixed="")
+    return view if view.members else None
+
+
+def find_restart_reason(running: EngineView, wanted: EngineView) -> str:
+    """Return why only a restart of the whole cluster leads from ``running`` to ``wanted``; an empty text if none is needed.
+
+    Error if members with both views could each take the other for fenced.
+    """
+    if running.pair != wanted.pair:
+        raise Error(
+            f"root failover runs {'without' if running.pair else 'with'} a majority: "
+            "two members without a witness fence in another way than more do",
+            hint='see "Change the members" in README.hardmounts',
+        )
+    both = running.members.keys() & wanted.members.keys()
+    if running.fixed != wanted.fixed or any(running.members[n][0] != wanted.members[n][0] for n in both):
+        return "the engine runs with other settings"
+    most = max(len(running.members), len(wanted.members))
+    if running.members != wanted.members and 2 * len(both & running.online) <= most:
+        return f"{len(both & running.online)} of {most} members would vote during the change, which is no majority"
+    return ""
+
+
+def pack_change(texts: Mapping[str, str], secrets: bytes) -> bytes:
+    """Return the archive CHANGE, of the layer's ``texts`` by path and the compressed archive ``secrets``."""
+    entries = [
+        *(
+            cpio.file_entry(f"{name}.{'last' if name == MEMBERS else 'next'}", text.encode())
+            for name, text in texts.items()
+        ),
+        cpio.file_entry(_CONFIGURATION, ElementTree.tostring(_parse_configuration(texts))),
+    ]
+    for segment in codecs.read_segments(secrets, CHANGE):
+        entries += [entry._replace(name=f"{entry.name}.next") for entry in segment.entries if entry.content]
+    return cpio.pack_cpio(cpio.add_directories(entries), date=0)
+
+
+def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
+    return ElementTree.fromstring(texts[CIB])[0]  # noqa: S314 - of our own template
+
+
+def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[Step]:
+    """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
+
+    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one.
+    """
+    wanted = parse_engine_view(texts[MEMBERS]).members
+    staying = [*sorted(running.online & wanted.keys() - {server}), server]
+    leaving = sorted(running.members.keys() - wanted.keys())
+    for number in staying:
+        yield number, ["sh", "-c", f"{IN_LAYER} sh -c '{_UNPACK}' </{CHANGE}"]
+    # Not replaced: it also has what the engine has learnt, such as which copy of the root is old.
+    yield server, [IN_LAYER, "cibadmin", "--modify", "--xml-file", f"/{_CONFIGURATION}"]
+    for number in leaving:
+        yield from _end_member(number, server, online=number in running.online)
+        note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/run/ssi/removed.{number}; true"  # see has-joined
+        yield from ((other, [IN_LAYER, "sh", "-c", note]) for other in staying)
+    if wanted.keys() != running.members.keys():  # a reload takes the quorum from a node with ssi.alone
+        yield server, [IN_LAYER, "corosync-cfgtool", "-R"]
+    yield server, [IN_LAYER, "cibadmin", "--delete-all", "--force", "--xpath", _stale_objects(texts)]
+    for number in leaving:
+        yield server, [IN_LAYER, "crm_node", "--force", "--remove", f"node{number}"]
+        yield server, [IN_LAYER, "fence_disk", "off", f"node{number}"]
+    for number in staying:
+        yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]
+
+
+def _end_member(number: int, server: int, *, online: bool) -> Iterator[Step]:
+    """Yield the steps after which member ``number`` cannot have the root: it may have taken it, or failed, a moment ago."""
+    if online:
+        yield server, [IN_LAYER, "crm_attribute", "--node", f"node{number}", "--name", "standby", "--update", "on"]
+    yield server, [IN_LAYER, "crm_resource", "--wait", "--timeout", "300"]
+    if online:
+        yield number, [IN_LAYER, "sh", "-c", _LEAVE]
+
+
+def _stale_objects(texts: Mapping[str, str]) -> str:
+    """Return the XPath of the objects for members that the CIB of ``texts`` does not have."""
+    kept = " ".join(element.attrib["id"] for element in _parse_configuration(texts).iter() if element.tag in _OBJECTS)
+    ours = " or ".join(f'starts-with(@id, "{start}")' for start in _OF_A_MEMBER)
+    return f'/cib/configuration/*/*[{ours}][not(contains(" {kept} ", concat(" ", @id, " ")))]'

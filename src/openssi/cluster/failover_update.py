@@ -1,0 +1,203 @@
+"""Root failover follows the table and its settings: each member is checked, its boot device written, and the running engine told."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from openssi.cluster import (
+    boot_services,
+    configuration,
+    derived_files,
+    engine_members,
+    failover,
+    failover_settings,
+    localboot,
+    moved_filesystems,
+    power_control,
+    remote_commands,
+)
+from openssi.cluster.clustertab import Node
+from openssi.cluster.configuration import Cluster
+from openssi.cluster.engine_members import EngineView
+from openssi.cluster.failover_settings import LAYER_SETTINGS, MEMBERS, FailoverSettings
+from openssi.cluster.fstab import FstabEntry
+from openssi.core import files
+from openssi.core.errors import Error
+
+Say = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class FailoverUpdate:
+    """A checked change: the ``members`` of ``cluster`` get ``drivers``, and the filesystems ``moved`` move with the root.
+
+    ``running`` is None before the engine's first start. ``restart_reason`` is empty if it can follow without a restart.
+    """
+
+    cluster: Cluster
+    settings: FailoverSettings
+    members: Sequence[Node]
+    drivers: Sequence[str]
+    moved: Sequence[FstabEntry]
+    running: EngineView | None
+    restart_reason: str
+
+    @property
+    def line(self) -> str:
+        """The line for --dry-run."""
+        names = _join(node.number for node in self.members)
+        return f"! node {names}: boot image with the HA layer and {' '.join(self.drivers)}, onto their boot devices"
+
+
+def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say, *, dry: bool) -> FailoverUpdate:
+    """Check that each member can take part, and return the change; Error names what one lacks."""
+    members = failover_settings.list_members(cluster, settings)
+    for node in members:
+        if node.bootdev is None:
+            raise Error(
+                f"node {node.number}: has no boot device of its own, and nobody serves boot files before there is a root",
+                hint=f"ssi-chnode {node.number} --device DEVICE",
+            )
+    running = engine_members.query_engine_view(cluster.init_node.number)
+    reason = engine_members.find_restart_reason(running, _wanted_view(cluster, settings)) if running else ""
+    moved = moved_filesystems.list_moved(cluster, members, settings)
+    devices = [entry.device for entry in moved]
+    drivers = failover.list_drivers(members, settings, devices, warn)
+    for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
+        failover.require_shared_disk(members, filesystem)
+    if not dry:  # it writes a key to the disk, and removes it
+        failover.require_reservations(members, settings)
+    numbers = [node.number for node in members]
+    boards = power_control.read_boards(cluster.root)
+    power_control.check_boards(numbers, [board for board in boards if board.node in numbers])
+    for node in failover_settings.list_fenced_by_hand(cluster, settings):
+        warn(f"node {node.number}: {failover_settings.BY_HAND} (see README.hardmounts)")
+    return FailoverUpdate(cluster, settings, members, drivers, moved, running, reason)
+
+
+def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry: bool) -> FailoverUpdate | None:
+    """Return the update for a table that has ``nodes`` instead, None if the members stay; Error if one cannot leave now.
+
+    Apply it before the table takes a right from a node, and after the table has given one.
+    """
+    settings = failover_settings.read_failover_settings(cluster.root)
+    if settings is None:
+        return None
+    before, after = (set(_list_rights(table, settings)) for table in (cluster.nodes, nodes))
+    if before == after:
+        return None
+    can_start = any(node.initnode and failover.has_own_network(cluster.root, node.number) for node in nodes)
+    for number, right in sorted(before - after):
+        if right == "serves" and not can_start:
+            raise Error(
+                f"node {number}: the first node: no other can start the cluster without root failover",
+                hint=f"give it another machine: ssi-chnode {number} --mac MAC",
+            )
+    witnesses = tuple(node.number for node in nodes if node.number in settings.witnesses)
+    changed = replace(cluster, nodes=tuple(nodes))
+    update = plan_failover_update(changed, replace(settings, witnesses=witnesses), warn, dry=dry)
+    if before - after and update.restart_reason:
+        raise Error(
+            f"node {min(before - after)[0]}: cannot leave root failover now: {update.restart_reason}",
+            hint='see "Change the members" in README.hardmounts',
+        )
+    return update
+
+
+def _list_rights(nodes: Iterable[Node], settings: FailoverSettings) -> Iterator[tuple[int, str]]:
+    for node in nodes:
+        if node.initnode and node.bootdev:
+            yield node.number, "serves"
+        if node.number in settings.witnesses:
+            yield node.number, "votes"
+
+
+def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
+    """Write what the members boot from, tell the running engine, and say which nodes must restart."""
+    cluster, root = update.cluster, update.cluster.root
+    with configuration.lock_cluster(root):
+        failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
+        derived_files.refresh_derived_files(configuration.load_cluster(root))
+    if update.running:
+        moved_filesystems.mount_moved(cluster)
+    else:
+        failover.keep_card(cluster)
+    failover.make_images(root)
+    for node in update.members:
+        for line in localboot.install_boot_device(cluster, node):
+            say(f"node {node.number}: {line}")
+    if update.running:
+        _dismiss_former_members(update, update.running, say, warn)
+    failover.put_grub_aside(root)
+    sync_members_images(root, warn)
+    names = _join(node.number for node in update.members)
+    if update.running and not update.restart_reason:
+        absent = _tell_engine(cluster, update.settings)
+        say(f"node {names} take part in root failover; each gets new programs when it restarts")
+        for number in absent:
+            say(f"node {number} is missing until it has started from its boot device: onnode {number} reboot")
+    else:
+        why = f" ({update.restart_reason})" if update.running else ""
+        say(
+            f"node {names} take part in root failover from their next boot on{why}: restart all together, ssi-shutdown -r"
+        )
+
+
+def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Say, warn: Say) -> None:
+    """Take the engine and its key from their boot devices: a majority of former members would serve the root."""
+    nodes = {node.number: node for node in update.cluster.nodes}
+    for number in sorted(running.members.keys() - {node.number for node in update.members}):
+        if number in running.online and number in nodes:
+            localboot.refresh_boot_device(update.cluster, nodes[number], say)
+        else:
+            warn(
+                f"node {number}: its boot device still has the engine and its key: erase it before that machine starts"
+            )
+
+
+def _tell_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:
+    """Give the running engine its members and boards, and return those that must restart to do their part."""
+    root, server, wanted = cluster.root, cluster.init_node.number, _wanted_view(cluster, settings)
+    with configuration.lock_cluster(root):
+        # Again: a member may have failed while the images were made.
+        running = engine_members.query_engine_view(server)
+        reason = engine_members.find_restart_reason(running, wanted) if running else f"it has ended on node {server}"
+        if running is None or reason:
+            raise Error(f"the engine keeps its members: {reason}", hint="ssi-failover; then repeat the command")
+        texts = _engine_texts(cluster, settings)
+        archive = engine_members.pack_change(texts, failover.pack_secrets(root))
+        files.write_file(root / engine_members.CHANGE, archive, mode=0o600)
+        try:
+            for number, argv in engine_members.plan_member_change(running, texts, server):
+                remote_commands.ask_node(
+                    number, argv, hint="repeat the command; if it changes nothing, ssi-failover update"
+                )
+        finally:
+            (root / engine_members.CHANGE).unlink()
+    # A key for the reserved disk is given at boot alone.
+    keyless = {n for n, member in wanted.members.items() if settings.reserve_disk and member != running.members.get(n)}
+    return sorted(wanted.members.keys() - running.online | keyless)
+
+
+def _engine_texts(cluster: Cluster, settings: FailoverSettings) -> dict[str, str]:
+    return failover_settings.engine_files(cluster, settings, cluster.root / failover_settings.TEMPLATES)
+
+
+def _wanted_view(cluster: Cluster, settings: FailoverSettings) -> EngineView:
+    texts = _engine_texts(cluster, settings)
+    return engine_members.parse_engine_view(texts[MEMBERS] + texts[LAYER_SETTINGS])
+
+
+def _join(numbers: Iterable[int]) -> str:
+    return ", ".join(map(str, numbers))
+
+
+def sync_members_images(root: Path, warn: Say) -> None:
+    """Let the tftp tree follow the members' images. They boot from their own devices: a failure here undoes nothing."""
+    try:
+        with configuration.lock_cluster(root):
+            boot_services.sync_boot_server(configuration.load_cluster(root))
+    except (Error, OSError) as problem:
+        warn(f"{problem}; run ssi-ksync")
