@@ -9,8 +9,10 @@ import pytest
 from support import lost_server, package_chroot
 from support.tools import needs
 from support.waiting import eventually
+from support.witness import read_qnetd_line, run_beside_witness
 
 from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.witness_keys import WITNESS_KEYS
 from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
@@ -20,25 +22,10 @@ from openssi_build.upstream.chroot import Chroot
 
 pytestmark = pytest.mark.boot
 
-KEYS = "etc/corosync/qdevice/net/nssdb"
-WITNESS_KEYS = "/etc/corosync/qnetd/nssdb"  # made when the package is installed
 
-
-def make_keys(debian: Chroot) -> Path:
-    """Make the keys by which nodes and witness know each other, by the steps of the command in README.hardmounts; return their directory."""
-    for line in (
-        f"corosync-qdevice-net-certutil -i -c {WITNESS_KEYS}/qnetd-cacert.crt",
-        "corosync-qdevice-net-certutil -r -n openssi",
-        f"corosync-qnetd-certutil -s -c /{KEYS}/qdevice-net-node.crq -n openssi",
-        f"corosync-qdevice-net-certutil -M -c {WITNESS_KEYS}/cluster-openssi.crt",
-    ):
-        debian.run(line.split())
-    return debian.path / KEYS
-
-
-def count_clients(debian: Chroot) -> int:
-    """Return how many nodes ask the witness."""
-    return debian.output(["corosync-qnetd-tool", "-l"]).count(b"Node ID")
+def count_votes(debian: Chroot) -> int:
+    """Return how many nodes have the vote of the witness."""
+    return debian.output(["openssi-witness"]).count(b"has the vote")
 
 
 def test_the_node_that_is_left_takes_the_root_over(project: Project, root: Path, cache: Path, tmp_path: Path) -> None:
@@ -46,13 +33,16 @@ def test_the_node_that_is_left_takes_the_root_over(project: Project, root: Path,
     settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host="10.0.2.2")
     with Chroot(package_chroot.machine_base(root, cache)) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, tmp_path, small_members.NODES[:2])
-        shutil.copytree(make_keys(debian), tmp_path / "root" / KEYS)
-        witness = run.start_program(debian.command(["corosync-qnetd", "-f"], network=True), log_to=tmp_path / "witness")
+        run_beside_witness(debian, "fetch 127.0.0.1")
+        shutil.copytree(debian.path / WITNESS_KEYS, tmp_path / "root" / WITNESS_KEYS)
+        witness = run.start_program(
+            debian.command(read_qnetd_line().split(), network=True), log_to=tmp_path / "witness"
+        )
         try:
             members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
 
             def lose(machine: Machine) -> None:
-                eventually(lambda: count_clients(debian) == 2, "the votes of both nodes")
+                eventually(lambda: count_votes(debian) == 2, "the votes of both nodes")
                 machine.kill()
 
             _, written = lost_server.lose_the_server(members, lose)

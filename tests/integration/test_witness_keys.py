@@ -1,39 +1,42 @@
-"""The keys for a witness outside of the cluster: the one command of README.hardmounts, with Debian's programs and a real sshd."""
+"""The witness outside of the cluster and the keys for it, with real certutil, sshd, corosync-qnetd and corosync-qdevice."""
 
 from __future__ import annotations
 
-import re
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from support import package_chroot
 from support.tools import needs
+from support.witness import run_beside_witness
 
-from openssi.cluster import failover
 from openssi_build.upstream.chroot import Chroot
 
-# One machine is both the witness and the first node.
-_LOGIN = r"""
-mkdir -p /run/sshd /root/.ssh
-ssh-keygen -A
-ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
-cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
-printf 'HostName 127.0.0.1\nStrictHostKeyChecking no\n' >/root/.ssh/config
-/usr/sbin/sshd -o UsePAM=no
-until ssh localhost true; do sleep 0.1; done
-"""
-_NODE, _WITNESS = "/etc/corosync/qdevice/net/nssdb", "/etc/corosync/qnetd/nssdb"
+_LINES = (
+    "! witness 127.0.0.1: log in *",
+    # keys that were begun by hand, and a witness without the package
+    "error: witness 192.0.2.1: ssh: * unreachable (ssh root@192.0.2.1 *)",
+    "error: witness 127.0.0.1: openssi-witness: not found (install *)",
+    # finished by hand
+    "witness 127.0.0.1: has signed the cluster's key already",
+    "warning: witness 192.0.2.1: ssh: *",
+    "witness 192.0.2.1: not checked: *",
+    # a new witness, which asks for a password
+    "openssi-witness: error: cannot sign: *",
+    "witness 127.0.0.1: has signed a new key for the cluster",
+    "openssi-witness: error: corosync-qnetd does not run (*)",
+    "no node asks for the vote",
+    "TLS:*Required (client certificate required)",
+    "node 1 (127.0.0.1): has the vote",
+    # its other address
+    "witness 127.0.0.9: has signed the cluster's key already",
+    # a second cluster
+    "error: witness 127.0.0.1: votes for another cluster already, *",
+)
 
 
-def test_one_command_makes_a_key_that_the_witness_has_signed(root: Path, cache: Path) -> None:
+def test_one_login_gives_keys_that_get_the_vote_and_a_failure_changes_nothing(root: Path, cache: Path) -> None:
     needs("mmdebstrap")
-    (line,) = re.findall(
-        r"^    (corosync-qdevice-net-certutil .*)", (root / "docs/README.hardmounts.md").read_text(), re.MULTILINE
-    )
     with Chroot(package_chroot.machine_base(root, cache)) as debian:
-        debian.run(["sh", "-ec", _LOGIN + line], timeout=300)
-        failover.require_witness_keys(debian.path)
-        assert b"Cluster Cert" in debian.output(["certutil", "-K", "-d", _NODE])
-        certificate = debian.output(["certutil", "-L", "-d", _NODE, "-n", "Cluster Cert", "-a"])
-        debian.run(["certutil", "-A", "-d", _WITNESS, "-n", "node", "-t", ",,", "-a"], input=certificate)
-        debian.run(["certutil", "-V", "-e", "-d", _WITNESS, "-n", "node", "-u", "C"])
-        assert b'Subject: "CN=openssi"' in debian.output(["certutil", "-L", "-d", _NODE, "-n", "Cluster Cert"])
+        output = run_beside_witness(debian, (root / "tests/support/programs/witness_life.sh").read_text())
+    for line, pattern in zip(output.splitlines(), _LINES, strict=True):
+        assert fnmatchcase(line, pattern), output

@@ -25,7 +25,6 @@ ANSWERS = {
 _INSTALLED = (
     "apparmor",
     "corosync-qdevice",
-    "corosync-qnetd",
     "cryptsetup",
     "curl",
     "dbus",
@@ -45,7 +44,7 @@ _SMALL = (
     "busybox-static", "dnsmasq-base", "dnsmasq-utils", "iproute2", "man-db", "nftables", "procps", "python3",
     "python3-tomlkit", "python3-zstandard", "serf", "shunit2",
 )  # fmt: skip
-_UNWANTED = ("openssi-doc", "openssi-etherboot")
+_UNWANTED = ("openssi-doc", "openssi-etherboot", "openssi-witness")
 
 
 def dependencies(root: Path) -> list[str]:

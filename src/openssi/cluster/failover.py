@@ -30,6 +30,7 @@ from openssi.cluster.first_node_plan import chrony_node_text, chrony_server_text
 from openssi.cluster.fstab import FstabEntry
 from openssi.cluster.journal import Journal
 from openssi.cluster.node_directories import INTERFACES
+from openssi.cluster.witness_keys import WITNESS_KEYS
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
@@ -46,17 +47,7 @@ _WITNESS_PROGRAMS = [
     "/usr/sbin/corosync-qdevice",
     *(f"/usr/lib/*/{name}" for name in ("libsoftokn3.so", "libfreebl3.so", "libfreeblpriv3.so", "libsqlite3.so.0")),
 ]
-_WITNESS_KEYS = "etc/corosync/qdevice/net/nssdb"  # as corosync-qdevice-net-certutil(8) makes them
 _AUTHKEY, _KEY_BYTES = "etc/corosync/authkey", 256  # corosync-keygen(8)
-
-
-def require_witness_keys(root: Path) -> None:
-    """Raise Error unless the nodes have the keys by which the witness outside of the cluster knows them."""
-    if not (root / _WITNESS_KEYS / "cert9.db").exists():
-        raise Error(
-            "no keys for the witness outside of the cluster",
-            hint="see README.hardmounts: corosync-qdevice-net-certutil",
-        )
 
 
 def find_root_device() -> str:
@@ -293,7 +284,7 @@ def pack_secrets(root: Path) -> bytes:
     for program in sorted({board.words[0] for board in boards if board.kind == "command"}):
         # It may have a password, too.
         entries.append(cpio.file_entry(program.strip("/"), _read_program(root / program.strip("/")), 0o500))
-    for file in sorted((root / _WITNESS_KEYS).glob("*")):
+    for file in sorted((root / WITNESS_KEYS).glob("*")):
         if file.name in ("cert9.db", "key4.db", "pkcs11.txt"):
-            entries.append(cpio.file_entry(f"{_WITNESS_KEYS}/{file.name}", file.read_bytes(), 0o400))
+            entries.append(cpio.file_entry(f"{WITNESS_KEYS}/{file.name}", file.read_bytes(), 0o400))
     return codecs.compress_archive(cpio.pack_cpio(cpio.add_directories(entries), date=0), "zstd")

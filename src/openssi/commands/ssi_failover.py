@@ -19,6 +19,7 @@ from openssi.cluster import (
     power_control,
     remote_commands,
     root_copies,
+    witness_keys,
 )
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
@@ -112,7 +113,7 @@ def main(argv: Sequence[str]) -> int:
         case "off":
             return _switch_off(cluster, dry=options.dry_run)
         case "update":
-            _carry_out(cluster, settings, dry=options.dry_run)
+            _carry_out(cluster, settings, options)
             return 0
         case "standby" | "unstandby" as action:
             node = cluster.find(options.node)
@@ -213,12 +214,11 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
     if options.witness:
         settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))
     if options.witness_host:
-        failover.require_witness_keys(cluster.root)
         settings = replace(settings, witness_host=parse_ipv4(options.witness_host))
     if options.copy:
         settings = root_copies.find_copies(cluster, settings, options.copy)
     try:
-        _carry_out(cluster, settings, dry=options.dry_run, new_copies=bool(options.copy))
+        _carry_out(cluster, settings, options)
     except BaseException:
         # Members that boot with the HA layer would take the root from this node, which boots without it.
         if present is None and failover_settings.read_failover_settings(cluster.root):
@@ -228,15 +228,18 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
     return 0
 
 
-def _carry_out(cluster: Cluster, settings: FailoverSettings, *, dry: bool, new_copies: bool = False) -> None:
-    """Check that each member can take part, then write what it boots from; ``new_copies``: the root gets other disks."""
+def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> None:
+    """Check that each member can take part, then write what it boots from."""
+    dry = options.dry_run
     update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
     for line in (*failover.list_lost_mounts(cluster), *_list_missing_cards(cluster)):
         print_warning(line)
+    if options.witness_host:
+        print(witness_keys.fetch_witness_keys(cluster.root, settings.witness_host, print_warning, dry=dry))
     if dry:
         print(update.line)
         return
-    if new_copies:
+    if options.copy:
         root_copies.prepare_copies(cluster, settings.copies)
     failover_update.apply_failover_update(update, print, print_warning)
 

@@ -183,6 +183,16 @@ def run_interactive(argv: Argv, *, cwd: Path | None = None) -> int:
         raise missing_program(os.fspath(argv[0])) from None
 
 
+def run_prompting(argv: Argv, *, input: bytes) -> tuple[int, bytes, bytes]:
+    """Run ``argv`` as run_status() does, but in our session and whole environment: it can ask for a password on /dev/tty."""
+    log.debug("+ %s", redact_passwords(format_command(argv)))
+    try:
+        process = subprocess.run(list(argv), input=input, capture_output=True, check=False)
+    except FileNotFoundError:
+        raise missing_program(os.fspath(argv[0])) from None
+    return process.returncode, process.stdout, process.stderr
+
+
 def has_ended(process: Process, *, within: float) -> bool:
     """Wait up to ``within`` seconds for a process that start_program() returned; return True when it has ended."""
     try:

@@ -23,6 +23,7 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.witness_keys import fetch_witness_keys
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd.drivers import read_driver_list
@@ -54,8 +55,8 @@ def test_a_machine_outside_votes_for_two_nodes_and_not_for_three(cluster: Cluste
     assert "host: 10.0.0.9\n" in text and text.count("nodeid:") == 2
     with pytest.raises(Error, match="3 nodes vote"):
         failover_settings.list_members(cluster, FailoverSettings(DISK, (3,), witness_host="10.0.0.9"))
-    with pytest.raises(Error, match=r"no keys for the witness.*README.hardmounts"):
-        failover.require_witness_keys(cluster.root)
+    with pytest.raises(Error, match="apt install corosync-qdevice"):
+        fetch_witness_keys(cluster.root, "10.0.0.9", print, dry=True)
 
 
 def test_a_cluster_with_one_node_that_reaches_the_disk_is_told_how_to_get_another(tmp_path: Path) -> None:
