@@ -88,6 +88,9 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     before, after = (set(_list_rights(table, settings)) for table in (cluster.nodes, nodes))
     if before == after:
         return None
+    if before < after and (waiting := [node.number for node in nodes if node.initnode and not node.bootdev]):
+        warn(f"root failover gets its new members when node {_join(waiting)} has a boot device, too")
+        return None
     can_start = any(node.initnode and failover.has_own_network(cluster.root, node.number) for node in nodes)
     for number, right in sorted(before - after):
         if right == "serves" and not can_start:

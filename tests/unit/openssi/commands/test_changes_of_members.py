@@ -188,6 +188,12 @@ def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
     assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("cibadmin")
 
 
+def test_two_new_members_join_when_both_have_a_boot_device(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert call(ADD, monkeypatch) == 0
+    assert call(JOIN, monkeypatch) == 0 and not engine.asked("corosync-cfgtool")
+    assert call("ssi-chnode 5 --device UUID=5", monkeypatch) == 0 and engine.asked("corosync-cfgtool")
+
+
 def test_a_witness_is_replaced_and_then_removed(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
