@@ -28,7 +28,7 @@ _QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c 'cat /{MEMBERS} /{LAYE
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
 _LEAVE = "/lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
 
-Step = tuple[int, list[str]]  # a node, and the command to run there
+MemberStep = tuple[int, list[str]]  # a node, and the command to run there
 
 
 @dataclass(frozen=True)
@@ -67,22 +67,22 @@ def query_engine_view(number: int) -> EngineView | None:
     return view if view.members else None
 
 
-def find_restart_reason(running: EngineView, wanted: EngineView) -> str:
-    """Return why only a restart of the whole cluster leads from ``running`` to ``wanted``; an empty text if none is needed.
+def find_restart_reason(running: EngineView, target: EngineView) -> str:
+    """Return why only a restart of the whole cluster leads from ``running`` to ``target``; an empty text if none is needed.
 
     Error if members with both views could each take the other for fenced.
     """
-    if running.pair != wanted.pair:
+    if running.pair != target.pair:
         raise Error(
             f"root failover runs {'without' if running.pair else 'with'} a majority: "
             "two members without a witness fence in another way than more do",
             hint='see "Change the members" in README.hardmounts',
         )
-    both = running.members.keys() & wanted.members.keys()
-    if running.fixed != wanted.fixed or any(running.members[n][0] != wanted.members[n][0] for n in both):
+    both = running.members.keys() & target.members.keys()
+    if running.fixed != target.fixed or any(running.members[n][0] != target.members[n][0] for n in both):
         return "the engine runs with other settings"
-    most = max(len(running.members), len(wanted.members))
-    if running.members != wanted.members and 2 * len(both & running.online) <= most:
+    most = max(len(running.members), len(target.members))
+    if running.members != target.members and 2 * len(both & running.online) <= most:
         return f"{len(both & running.online)} of {most} members would vote during the change, which is no majority"
     return ""
 
@@ -105,14 +105,14 @@ def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
     return ElementTree.fromstring(texts[CIB])[0]  # noqa: S314 - of our own template
 
 
-def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[Step]:
+def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[MemberStep]:
     """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
 
     Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one.
     """
-    wanted = parse_engine_view(texts[MEMBERS]).members
-    staying = [*sorted(running.online & wanted.keys() - {server}), server]
-    leaving = sorted(running.members.keys() - wanted.keys())
+    target = parse_engine_view(texts[MEMBERS]).members
+    staying = [*sorted(running.online & target.keys() - {server}), server]
+    leaving = sorted(running.members.keys() - target.keys())
     for number in staying:
         yield number, ["sh", "-c", f"{IN_LAYER} sh -c '{_UNPACK}' </{CHANGE}"]
     # Not replaced: it also has what the engine has learnt, such as which copy of the root is old.
@@ -121,7 +121,7 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
         yield from _end_member(number, server, online=number in running.online)
         note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/run/ssi/removed.{number}; true"  # see has-joined
         yield from ((other, [IN_LAYER, "sh", "-c", note]) for other in staying)
-    if wanted.keys() != running.members.keys():  # a reload takes the quorum from a node with ssi.alone
+    if target.keys() != running.members.keys():  # a reload takes the quorum from a node with ssi.alone
         yield server, [IN_LAYER, "corosync-cfgtool", "-R"]
     yield server, [IN_LAYER, "cibadmin", "--delete-all", "--force", "--xpath", _stale_objects(texts)]
     for number in leaving:
@@ -131,7 +131,7 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
         yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]
 
 
-def _end_member(number: int, server: int, *, online: bool) -> Iterator[Step]:
+def _end_member(number: int, server: int, *, online: bool) -> Iterator[MemberStep]:
     """Yield the steps after which member ``number`` cannot have the root: it may have taken it, or failed, a moment ago."""
     if online:
         yield server, [IN_LAYER, "crm_attribute", "--node", f"node{number}", "--name", "standby", "--update", "on"]
@@ -142,6 +142,8 @@ def _end_member(number: int, server: int, *, online: bool) -> Iterator[Step]:
 
 def _stale_objects(texts: Mapping[str, str]) -> str:
     """Return the XPath of the objects for members that the CIB of ``texts`` does not have."""
-    kept = " ".join(element.attrib["id"] for element in _parse_configuration(texts).iter() if element.tag in _OBJECTS)
+    current_ids = " ".join(
+        element.attrib["id"] for element in _parse_configuration(texts).iter() if element.tag in _OBJECTS
+    )
     ours = " or ".join(f'starts-with(@id, "{start}")' for start in _OF_A_MEMBER)
-    return f'/cib/configuration/*/*[{ours}][not(contains(" {kept} ", concat(" ", @id, " ")))]'
+    return f'/cib/configuration/*/*[{ours}][not(contains(" {current_ids} ", concat(" ", @id, " ")))]'

@@ -1,6 +1,6 @@
 """Root failover switched on, brought up to date and off: the members' boot image with the HA layer, its key, their boot devices.
 
-The layer starts from a member's own boot device, before there is a root; so all of this holds from the next boot on.
+The layer starts from a member's own boot device, before there is a root; for a layer that runs see engine_members.
 """
 
 from __future__ import annotations

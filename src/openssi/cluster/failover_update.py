@@ -1,8 +1,8 @@
-"""Root failover follows the table and its settings: each member is checked, its boot device written, and the running engine told."""
+"""Root failover follows the table and its settings: each member is checked, its boot device written, and the running engine reconfigured."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -25,8 +25,7 @@ from openssi.cluster.failover_settings import LAYER_SETTINGS, MEMBERS, FailoverS
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import files
 from openssi.core.errors import Error
-
-Say = Callable[[str], None]
+from openssi.core.prompt import Say
 
 
 @dataclass(frozen=True)
@@ -58,11 +57,11 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
         if node.bootdev is None:
             raise Error(
                 f"node {node.number}: has no boot device of its own, and nobody serves boot files before there is a root",
-                hint=f"ssi-chnode {node.number} --device DEVICE",
+                hint=f"ssi-chnode {node.number} --device DEVICE{', or --no-failover' if node.initnode else ''}",
             )
     running = engine_members.query_engine_view(cluster.init_node.number)
-    reason = engine_members.find_restart_reason(running, _wanted_view(cluster, settings)) if running else ""
-    moved = moved_filesystems.list_moved(cluster, members, settings)
+    reason = engine_members.find_restart_reason(running, _target_view(cluster, settings)) if running else ""
+    moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
     devices = [entry.device for entry in moved]
     drivers = failover.list_drivers(members, settings, devices, warn)
     for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
@@ -89,7 +88,9 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     if before == after:
         return None
     if before < after and (waiting := [node.number for node in nodes if node.initnode and not node.bootdev]):
-        warn(f"root failover gets its new members when node {_join(waiting)} has a boot device, too")
+        warn(
+            f"node {_join(waiting)}: new members wait for its boot device, or for its --no-failover and ssi-failover update"
+        )
         return None
     can_start = any(node.initnode and failover.has_own_network(cluster.root, node.number) for node in nodes)
     for number, right in sorted(before - after):
@@ -101,9 +102,10 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     witnesses = tuple(node.number for node in nodes if node.number in settings.witnesses)
     changed = replace(cluster, nodes=tuple(nodes))
     update = plan_failover_update(changed, replace(settings, witnesses=witnesses), warn, dry=dry)
-    if before - after and update.restart_reason:
+    reason = update.restart_reason if update.running else "the cluster has not restarted since ssi-failover on"
+    if before - after and reason:
         raise Error(
-            f"node {min(before - after)[0]}: cannot leave root failover now: {update.restart_reason}",
+            f"node {min(before - after)[0]}: cannot leave root failover now: {reason}",
             hint='see "Change the members" in README.hardmounts',
         )
     return update
@@ -118,7 +120,7 @@ def _list_rights(nodes: Iterable[Node], settings: FailoverSettings) -> Iterator[
 
 
 def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
-    """Write what the members boot from, tell the running engine, and say which nodes must restart."""
+    """Write what the members boot from, reconfigure the running engine, and say which nodes must restart."""
     cluster, root = update.cluster, update.cluster.root
     with configuration.lock_cluster(root):
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
@@ -137,7 +139,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     sync_members_images(root, warn)
     names = _join(node.number for node in update.members)
     if update.running and not update.restart_reason:
-        absent = _tell_engine(cluster, update.settings)
+        absent = _reconfigure_engine(cluster, update.settings)
         say(f"node {names} take part in root failover; each gets new programs when it restarts")
         for number in absent:
             say(f"node {number} is missing until it has started from its boot device: onnode {number} reboot")
@@ -160,13 +162,13 @@ def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Sa
             )
 
 
-def _tell_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:
+def _reconfigure_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:
     """Give the running engine its members and boards, and return those that must restart to do their part."""
-    root, server, wanted = cluster.root, cluster.init_node.number, _wanted_view(cluster, settings)
+    root, server, target = cluster.root, cluster.init_node.number, _target_view(cluster, settings)
     with configuration.lock_cluster(root):
         # Again: a member may have failed while the images were made.
         running = engine_members.query_engine_view(server)
-        reason = engine_members.find_restart_reason(running, wanted) if running else f"it has ended on node {server}"
+        reason = engine_members.find_restart_reason(running, target) if running else f"it has ended on node {server}"
         if running is None or reason:
             raise Error(f"the engine keeps its members: {reason}", hint="ssi-failover; then repeat the command")
         texts = _engine_texts(cluster, settings)
@@ -180,15 +182,15 @@ def _tell_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:
         finally:
             (root / engine_members.CHANGE).unlink()
     # A key for the reserved disk is given at boot alone.
-    keyless = {n for n, member in wanted.members.items() if settings.reserve_disk and member != running.members.get(n)}
-    return sorted(wanted.members.keys() - running.online | keyless)
+    keyless = {n for n, member in target.members.items() if settings.reserve_disk and member != running.members.get(n)}
+    return sorted(target.members.keys() - running.online | keyless)
 
 
 def _engine_texts(cluster: Cluster, settings: FailoverSettings) -> dict[str, str]:
     return failover_settings.engine_files(cluster, settings, cluster.root / failover_settings.TEMPLATES)
 
 
-def _wanted_view(cluster: Cluster, settings: FailoverSettings) -> EngineView:
+def _target_view(cluster: Cluster, settings: FailoverSettings) -> EngineView:
     texts = _engine_texts(cluster, settings)
     return engine_members.parse_engine_view(texts[MEMBERS] + texts[LAYER_SETTINGS])
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from openssi.cluster import derived_files, fstab, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings, is_member
+from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core.errors import Error
 
@@ -19,15 +19,20 @@ _DISKS = 'lsblk --noheadings --nodeps --output PKNAME "$(findfs "$1")" "$(findfs
 _MOUNTED = 'findmnt --noheadings --output TARGET --source "$1" || true'
 
 
-def list_moved(cluster: Cluster, members: Sequence[Node], settings: FailoverSettings) -> list[FstabEntry]:
-    """Return the lines for filesystems that move with the root; Error names one that the HA layer can't carry out."""
+def list_moved(
+    cluster: Cluster, members: Sequence[Node], settings: FailoverSettings, *, running: bool = False
+) -> list[FstabEntry]:
+    """Return the lines for filesystems that move with the root; Error names one that the HA layer can't carry out.
+
+    If the engine is ``running``, it mounts them at once.
+    """
     text = derived_files.read_text_or_empty(cluster.root / "etc/fstab")
     able = [node.number for node in members if node.initnode]
     entries = [entry for entry in fstab.parse_fstab(text) if entry.moves]
     for entry in entries:
         if fault := _find_fault(cluster, entry, able):
             raise Error(f"/etc/fstab: {entry.point}: {fault}")
-        _check_disk(cluster, entry, able, settings)
+        _check_disk(cluster, entry, able, settings, running=running)
     return entries
 
 
@@ -42,12 +47,12 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
     return "" if (cluster.root / entry.point.strip("/")).is_dir() else "no such directory"
 
 
-def _check_disk(cluster: Cluster, entry: FstabEntry, able: Sequence[int], settings: FailoverSettings) -> None:
+def _check_disk(
+    cluster: Cluster, entry: FstabEntry, able: Sequence[int], settings: FailoverSettings, *, running: bool
+) -> None:
     for number in able:
         # Two nodes that mount it would destroy it.
-        if is_member(cluster.root) and (
-            points := remote_commands.ask_node(number, ["sh", "-c", _MOUNTED, "sh", entry.device])
-        ):
+        if running and (points := remote_commands.ask_node(number, ["sh", "-c", _MOUNTED, "sh", entry.device])):
             raise Error(
                 f"/etc/fstab: {entry.point}: node {number} has it for itself: onnode {number} umount {points[0]}"
             )

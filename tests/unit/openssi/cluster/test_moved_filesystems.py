@@ -65,9 +65,7 @@ def test_a_disk_that_is_not_reserved_does_not_move_with_one_that_is(
 def test_a_filesystem_that_a_node_has_mounted_is_not_mounted_by_the_server_too(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (cluster.root / "run/ssi").mkdir(parents=True, exist_ok=True)
-    (cluster.root / "run/ssi/failover").touch()
     points = {1: b"", 2: b"/srv\n"}
     monkeypatch.setattr(remote_commands, "run_on_node", lambda number, *_, **__: NodeResult(number, 0, points[number]))
     with pytest.raises(Error, match=r"^/etc/fstab: /srv: node 2 has it for itself: onnode 2 umount /srv$"):
-        moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS)
+        moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS, running=True)

@@ -194,6 +194,11 @@ def test_two_new_members_join_when_both_have_a_boot_device(engine: Engine, monke
     assert call("ssi-chnode 5 --device UUID=5", monkeypatch) == 0 and engine.asked("corosync-cfgtool")
 
 
+def test_no_member_leaves_before_the_engine_has_started(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    engine.view = ""
+    assert call("ssi-rmnode 3 --force", monkeypatch) == 1 and not engine.asked("boot device")
+
+
 def test_a_witness_is_replaced_and_then_removed(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
