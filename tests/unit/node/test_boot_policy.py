@@ -83,6 +83,7 @@ def test_with_root_failover_the_init_node_boots_as_the_others_and_runs_what_runs
     started = {"ssh.service", "cron.service", "apache2.service", "backup.timer"}
     assert generate(tree, tmp_path / "init") == (started, masked, target)
     assert "/cluster/etc/chrony-init.conf:" in (tmp_path / "init/normal/chrony.service.d/openssi.conf").read_text()
+    assert (tmp_path / "init/normal/openssi-role-init").exists()  # follow-root waits for it
 
 
 def test_a_machine_that_is_no_node_is_left_alone(tree: Path, tmp_path: Path) -> None:

@@ -7,18 +7,24 @@ import pytest
 from support.node_scripts import as_node, make_node_tree, script
 from support.tools import ROOT
 
-
-@pytest.fixture
-def tree(tmp_path: Path) -> Path:
-    return make_node_tree(tmp_path / "root")
-
-
+FOLLOW = ROOT / "failover/system/usr/lib/openssi/follow-root"
+RELOAD, CHRONY, START = "daemon-reload", "--no-block try-restart chrony", "--no-block start cron.service"
+# The files slow, cut-short and refuses in the tree make it a busy systemd.
 _SYSTEMCTL = """#!/bin/sh
-case $1 in
-show)
-    [ -e "$OPENSSI_ROOT/asked" ] || { : >"$OPENSSI_ROOT/asked"; exit 1; } # busy at first
-    [ "$(cat "$OPENSSI_ROOT/run/ssi/role")" = init ] && echo b.service cron.service a.service || echo b.service a.service ;;
-*) echo "$@" >>"$OPENSSI_ROOT/calls" ;;
+cd "$OPENSSI_ROOT"
+[ "$1" = show ] || echo "$@" >>calls
+case $* in
+show*)
+    [ -e asked ] || { : >asked; exit 1; } # busy at first
+    case $(ls run/systemd/generator) in
+    *init) echo b.service cron.service a.service ;;
+    *node) echo b.service a.service ;;
+    esac ;;
+daemon-reload)
+    rm -f run/systemd/generator/*
+    rm cut-short 2>/dev/null || : >"run/systemd/generator/openssi-role-$(cat run/ssi/role)"
+    [ ! -e slow ] ;;
+*' start '*) [ ! -e refuses ] ;;
 esac
 """
 _SERF = """#!/bin/sh
@@ -34,34 +40,68 @@ echo "$SERF_RPC_AUTH $*" >>"$OPENSSI_ROOT/told"
 """
 
 
-def test_the_node_that_serves_the_root_runs_what_runs_once_until_it_has_left_the_root(
-    tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Node 2, which has booted as an ordinary node, and whose layer has just taken the root."""
     programs = tmp_path / "programs"
     programs.mkdir()
     for name, text in (("systemctl", _SYSTEMCTL), ("serf", _SERF), ("sleep", "#!/bin/sh\n")):
         (programs / name).write_text(text)
         (programs / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
-    follow = ROOT / "failover/system/usr/lib/openssi/follow-root"
-    (tree / "cluster/etc").mkdir(parents=True)
-    (tree / "run/ssi/serf.json").write_text('"rpc_auth": "key",\n')
-    (tree / "run/ssi/root").mkdir()
-    as_node(tree, 2, "node")
-    assert script(follow, tree) == ""
-    served = tree / "run/ssi/root/served-here"
-    served.touch()
-    for _ in range(2):  # the second call finishes an interrupted first one
-        assert script(follow, tree) == "node 2 is the init node\n"
-        assert (
-            tree / "calls"
-        ).read_text() == "daemon-reload\n--no-block try-restart chrony\n--no-block start cron.service\n"
-        (tree / "calls").unlink()
+    top = make_node_tree(tmp_path / "root")
+    for name in ("cluster/etc", "run/ssi/root", "run/systemd/generator"):
+        (top / name).mkdir(parents=True)
+    (top / "run/ssi/serf.json").write_text('"rpc_auth": "key",\n')
+    (top / "run/systemd/generator/openssi-role-node").touch()
+    (top / "run/ssi/root/served-here").touch()
+    as_node(top, 2, "node")
+    return top
+
+
+def take_calls(tree: Path) -> list[str]:
+    """Return what systemd was told since the last call."""
+    calls = (tree / "calls").read_text().splitlines()
+    (tree / "calls").unlink()
+    return calls
+
+
+def test_the_node_that_serves_the_root_runs_what_runs_once_until_it_has_left_the_root(tree: Path) -> None:
+    for calls in ([RELOAD, CHRONY, START], [CHRONY, START]):  # the second call finishes an interrupted first one
+        assert script(FOLLOW, tree) == "node 2 is the init node\n"
+        assert take_calls(tree) == calls
     assert (tree / "looked").read_text() == "looked\n" * 3
     assert (tree / "etc/openssi/initnode").read_text() == "2\n"
-    served.unlink()
-    assert script(follow, tree) == "node 2 is an ordinary node\n"
-    assert (tree / "calls").read_text() == "stop cron.service\ndaemon-reload\n--no-block try-restart chrony\n"
+    (tree / "run/ssi/root/served-here").unlink()
+    assert script(FOLLOW, tree) == "node 2 is an ordinary node\n"
+    assert take_calls(tree) == ["stop cron.service", RELOAD, CHRONY]
     told = (tree / "told").read_text().splitlines()
     assert told == ["key tags -set role=init"] * 2 + ["key tags -set role=node"]
-    assert script(follow, tree) == ""
+    assert script(FOLLOW, tree) == ""
+
+
+@pytest.mark.parametrize(
+    ("trouble", "calls"),
+    [
+        ("slow", [RELOAD, CHRONY, START]),
+        ("cut-short", [RELOAD, RELOAD, CHRONY, START]),
+        ("refuses", [RELOAD, CHRONY, START, START, START]),
+    ],
+)
+def test_a_busy_node_becomes_the_init_node_without_needless_reloads(tree: Path, trouble: str, calls: list[str]) -> None:
+    (tree / trouble).touch()
+    assert script(FOLLOW, tree) == "node 2 is the init node\n"
+    assert take_calls(tree) == calls
+
+
+def test_no_unit_of_every_node_is_taken_for_one_that_runs_once_after_a_reload_that_was_cut_short(tree: Path) -> None:
+    (tree / "run/systemd/generator/openssi-role-node").unlink()
+    script(FOLLOW, tree)
+    assert take_calls(tree)[-1] == START
+
+
+def test_a_node_gives_up_a_role_that_it_had_only_begun_to_take(tree: Path) -> None:
+    as_node(tree, 2, "init")
+    (tree / "run/ssi/root/served-here").unlink()
+    assert script(FOLLOW, tree) == "node 2 is an ordinary node\n"
+    assert (tree / "run/ssi/role").read_text() == "node\n"
