@@ -360,9 +360,10 @@ def _fstab_change(root: Path, number: int) -> list[Change]:
 
 
 def _commands(root: Path) -> list[Change]:
+    initramfs = CommandChange(_initramfs_command(root), "this node mounts its own directories when it boots")
     return [
         CommandChange(("systemctl", "daemon-reload"), "new units and masks"),
-        CommandChange(_initramfs_command(root), "this node mounts its own directories when it boots"),
+        *([] if (root / "run/ssi/role").exists() else [initramfs]),  # written by an initramfs that does
         CommandChange(("ssi-ksync", "--build"), "the nodes' boot images and the tftp tree"),
     ]
 

@@ -71,6 +71,14 @@ def test_the_initramfs_is_left_to_dpkg_where_its_trigger_makes_all(
     assert [title.partition(" (")[0] for title in titles if "initramfs" in title] == [f"run {command}"]
 
 
+def test_an_initramfs_that_has_started_the_node_is_not_made_again(cluster_root: Path) -> None:
+    (cluster_root / "run/ssi").mkdir(parents=True, exist_ok=True)
+    (cluster_root / "run/ssi/role").write_text("init\n")
+    complete = answers.check_answers(GIVEN, [machine_tree.NIC], {})
+    changes = first_node_plan.plan_first_node(cluster_root, complete, Journal(cluster_root))
+    assert [change.title for change in changes if "initramfs" in change.title] == []
+
+
 def test_a_second_creation_changes_nothing(cluster_root: Path) -> None:
     complete = answers.check_answers(GIVEN, [machine_tree.NIC], {})
     changes = first_node_plan.plan_first_node(cluster_root, complete, Journal(cluster_root))
