@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build.lab import machines
 from openssi_build.lab.walk import BOOT_S, Walk
 from support import devices
@@ -35,6 +36,11 @@ class Tour(Walk):
         """Skip the calling test when ``step`` has failed: without it the test proves nothing."""
         if step not in self.reached:
             pytest.skip(f"step {step} was not reached")
+
+    def restart(self) -> None:
+        """Restart the first node; later ones get its arguments for an emulated machine, which ssi-create does not pass on."""
+        super().restart()
+        self.ok(f"ssi-kernel set --arguments '{machines.TCG_ARGUMENTS.removeprefix(GUEST_ARGUMENTS).strip()}'")
 
     def lines(self, line: str, on: int = 1) -> list[str]:
         """Run ``line`` on a node; return its output lines. Messages of the cluster may be among them."""
