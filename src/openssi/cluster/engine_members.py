@@ -13,6 +13,7 @@ from openssi.core.errors import Error
 from openssi.initrd import codecs, cpio
 
 CHANGE = "cluster/etc/failover-change.cpio"  # with the secrets; only while the members read it
+MEMBERS_HINT = 'see "Change the members" in README.hardmounts'
 _CONFIGURATION = "etc/failover.configuration"  # in that archive: the CIB without its epoch
 _OF_A_MEMBER = (
     "power-",
@@ -76,7 +77,7 @@ def find_restart_reason(running: EngineView, target: EngineView) -> str:
         raise Error(
             f"root failover runs {'without' if running.pair else 'with'} a majority: "
             "two members without a witness fence in another way than more do",
-            hint='see "Change the members" in README.hardmounts',
+            hint=MEMBERS_HINT,
         )
     both = running.members.keys() & target.members.keys()
     if running.fixed != target.fixed or any(running.members[n][0] != target.members[n][0] for n in both):

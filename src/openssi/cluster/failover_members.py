@@ -7,12 +7,11 @@ from pathlib import Path
 
 from openssi.cluster import failover_settings
 from openssi.cluster.clustertab import Node
+from openssi.cluster.engine_members import MEMBERS_HINT, parse_engine_view
 from openssi.cluster.failover_settings import IN_LAYER, LAYER, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd import codecs
-
-_HINT = 'see "Change the members" in README.hardmounts'
 
 
 def require_no_member(root: Path, number: int) -> None:
@@ -20,7 +19,7 @@ def require_no_member(root: Path, number: int) -> None:
     settings = failover_settings.read_failover_settings(root)
     named = (*settings.witnesses, *(copy.node for copy in settings.copies)) if settings else ()
     if number in named or _list_roles(root, number):
-        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=_HINT)
+        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=MEMBERS_HINT)
 
 
 def check_member_change(root: Path, old: Node, new: Node) -> None:
@@ -37,14 +36,16 @@ def check_member_change(root: Path, old: Node, new: Node) -> None:
         (demoted and any(roles), "the engine would still give it the root"),
     ):
         if refused:
-            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=_HINT)
+            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=MEMBERS_HINT)
 
 
 def require_root_copy(root: Path, number: int) -> None:
     """Raise Error if DRBD mirrors the root between two nodes, and node ``number`` is neither."""
     settings = failover_settings.read_failover_settings(root)
     if settings and not settings.partitions_of(number):
-        raise Error(f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=_HINT)
+        raise Error(
+            f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=MEMBERS_HINT
+        )
 
 
 def list_next_steps(node: Node) -> Iterator[str]:
@@ -61,5 +62,5 @@ def _list_roles(root: Path, number: int) -> list[bool]:
         lists += [entry.content for segment in segments for entry in segment.entries if entry.name == MEMBERS]
     if failover_settings.is_member(root):
         lists.append(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S))
-    lines = [line.split() for text in lists for line in text.decode().splitlines()]
-    return [able == "1" for member, _, able in lines if member == str(number)]
+    views = [parse_engine_view(text.decode()) for text in lists]
+    return [view.members[number][1] for view in views if number in view.members]

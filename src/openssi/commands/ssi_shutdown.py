@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -21,7 +20,7 @@ from openssi.cluster import (
 )
 from openssi.cluster.cluster_view import acting_init_node
 from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core import run
 from openssi.core.errors import Error
@@ -98,7 +97,7 @@ def main(argv: Sequence[str]) -> int:
         if off:
             failover.require_own_network(cluster)  # the root may have moved since
         for line in failover_engine.end_takeovers(living_numbers):
-            print(f"warning: {line}", file=sys.stderr)
+            print_warning(line)
         force = True
         if off:
             failover.restore_grub(root)
