@@ -434,7 +434,11 @@ def test_root_failover_is_switched_off(members: Members) -> None:
 def test_the_root_gets_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
     members.needs("off")
     members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
-    members.switch_failover_on(" --copy 1:/dev/vda1:/dev/sda2 --copy 2:/dev/vda1:/dev/sda2")
+    members.ok("ssi-failover convert")
+    members.one.send("reboot\n")
+    members.come_back()
+    members.until("cluster -v | grep -c UP", r"^3$", BOOT_S)
+    members.switch_failover_on(" --copy 1:/dev/vda1 --copy 2:/dev/vda1")
     members.wait_for_equal_copies()
     members.come_back_as_a_node(members.lose_server())
     members.wait_for_equal_copies()
@@ -460,3 +464,4 @@ def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Me
     members.needs("replaced")
     members.switch_failover_off()
     members.start_without_failover()
+    members.ok("ssi-failover unconvert && ! /usr/lib/openssi/metadata-room free /dev/vda1")

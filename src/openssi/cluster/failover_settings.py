@@ -30,6 +30,7 @@ IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a me
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
 SERVED = "/dev/drbd0"  # the copy of the root that is served
+INTERNAL = "internal"  # DRBD's word
 BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
 _DEVICE = re.compile(r"UUID=[0-9a-fA-F-]+")
 _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
@@ -37,16 +38,24 @@ _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
 
 @dataclass(frozen=True)
 class Copy:
-    """A node's copy of the root: the partition ``disk`` has it, ``metadata`` what DRBD notes about it; both PARTUUID=…"""
+    """A node's copy of the root: the partition ``disk`` has it, ``metadata`` what DRBD notes about it; both PARTUUID=…
+
+    INTERNAL metadata lie at the end of ``disk``.
+    """
 
     node: int
     disk: str
-    metadata: str
+    metadata: str = INTERNAL
 
     def __post_init__(self) -> None:
-        for key, partition in (("disk", self.disk), ("metadata", self.metadata)):
+        for key, partition in zip(("disk", "metadata"), self.partitions, strict=False):
             if not _PARTITION.fullmatch(partition):
                 raise ValueError(f"key '{key}': {partition!r}: expected PARTUUID=… of a partition")
+
+    @property
+    def partitions(self) -> list[str]:
+        """That of the copy, then that of the metadata if they have one."""
+        return [self.disk] if self.metadata == INTERNAL else [self.disk, self.metadata]
 
 
 @dataclass(frozen=True)
@@ -110,7 +119,7 @@ class FailoverSettings:
         """Return the names of what node ``number`` needs of the root: the shared filesystem, or the partitions of its copy."""
         if not self.copies:
             return [self.device]
-        return [partition for copy in self.copies if copy.node == number for partition in (copy.disk, copy.metadata)]
+        return [partition for copy in self.copies if copy.node == number for partition in copy.partitions]
 
 
 def read_failover_settings(root: Path) -> FailoverSettings | None:
@@ -144,7 +153,7 @@ def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
     if settings.copies and {copy.node for copy in settings.copies} != {node.number for node in able}:
         raise Error(
             f"node {', '.join(str(node.number) for node in able)}: can serve the root: expected those two that have a copy of it",
-            hint="ssi-failover on --copy NODE:DISK:METADATA, for both",
+            hint="ssi-failover on --copy NODE:DISK[:METADATA], for both",
         )
     if settings.witness_host and len(members) % 2:
         raise Error(

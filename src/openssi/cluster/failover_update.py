@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from openssi.cluster import (
     moved_filesystems,
     power_control,
     remote_commands,
+    root_copies,
 )
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -60,7 +61,9 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
                 hint=f"ssi-chnode {node.number} --device DEVICE{', or --no-failover' if node.initnode else ''}",
             )
     running = engine_members.query_engine_view(cluster.init_node.number)
-    reason = engine_members.find_restart_reason(running, _target_view(cluster, settings)) if running else ""
+    reason = (
+        engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
+    )
     moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
     devices = [entry.device for entry in moved]
     drivers = failover.list_drivers(members, settings, devices, warn)
@@ -106,7 +109,7 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     if before - after and reason:
         raise Error(
             f"node {min(before - after)[0]}: cannot leave root failover now: {reason}",
-            hint='see "Change the members" in README.hardmounts',
+            hint=engine_members.MEMBERS_HINT,
         )
     return update
 
@@ -122,6 +125,8 @@ def _list_rights(nodes: Iterable[Node], settings: FailoverSettings) -> Iterator[
 def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     """Write what the members boot from, reconfigure the running engine, and say which nodes must restart."""
     cluster, root = update.cluster, update.cluster.root
+    if not update.running:
+        root_copies.require_metadata(cluster, update.settings.copies)
     with configuration.lock_cluster(root):
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
@@ -164,14 +169,14 @@ def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Sa
 
 def _reconfigure_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:
     """Give the running engine its members and boards, and return those that must restart to do their part."""
-    root, server, target = cluster.root, cluster.init_node.number, _target_view(cluster, settings)
+    root, server, texts = cluster.root, cluster.init_node.number, _engine_texts(cluster, settings)
+    target = _target_view(texts)
     with configuration.lock_cluster(root):
         # Again: a member may have failed while the images were made.
         running = engine_members.query_engine_view(server)
         reason = engine_members.find_restart_reason(running, target) if running else f"it has ended on node {server}"
         if running is None or reason:
             raise Error(f"the engine keeps its members: {reason}", hint="ssi-failover; then repeat the command")
-        texts = _engine_texts(cluster, settings)
         archive = engine_members.pack_change(texts, failover.pack_secrets(root))
         files.write_file(root / engine_members.CHANGE, archive, mode=0o600)
         try:
@@ -190,8 +195,7 @@ def _engine_texts(cluster: Cluster, settings: FailoverSettings) -> dict[str, str
     return failover_settings.engine_files(cluster, settings, cluster.root / failover_settings.TEMPLATES)
 
 
-def _target_view(cluster: Cluster, settings: FailoverSettings) -> EngineView:
-    texts = _engine_texts(cluster, settings)
+def _target_view(texts: Mapping[str, str]) -> EngineView:
     return engine_members.parse_engine_view(texts[MEMBERS] + texts[LAYER_SETTINGS])
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from openssi.cluster import remote_commands
+from openssi.cluster import remote_commands, root_conversion
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import IN_LAYER, SERVED, SETTINGS, Copy, FailoverSettings, is_member
+from openssi.cluster.failover import has_own_network
+from openssi.cluster.failover_settings import IN_LAYER, INTERNAL, SERVED, SETTINGS, Copy, FailoverSettings, is_member
 from openssi.core.errors import Error
 
 _PROGRAM = "/usr/lib/openssi/mirror-disks"
@@ -22,7 +23,7 @@ _TIMEOUT_S = 10  # for a node that may still be starting
 
 
 def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[str]) -> FailoverSettings:
-    """Return ``settings`` with the copies that ``texts`` name as NODE:DISK:METADATA; Error when a partition can't have what it is for.
+    """Return ``settings`` with the copies that ``texts`` name as NODE:DISK[:METADATA]; Error when a partition can't have what it is for.
 
     While the cluster runs with root failover, the copy that is served stays, and only the other one can be given another place.
     """
@@ -35,18 +36,51 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
             hint="set it to false",
         )
     own_copies = [copy for copy in settings.copies if running and copy.node == first]
-    copies: list[Copy] = []
+    places: dict[int, list[str]] = {}
     for text in texts:
-        name, *partitions = text.split(":")
-        if len(partitions) != 2:
-            raise Error(f"--copy {text}: expected NODE:DISK:METADATA", hint="--copy 2:/dev/sda3:/dev/sda2")
-        number = cluster.find(name).number
-        if number in [copy.node for copy in (*own_copies, *copies)]:
+        number, partitions = _parse_place(cluster, text)
+        if number in places or (running and number == first):
             raise Error(f"--copy {text}: node {number} has a copy already", hint=_OFF)
-        copies.append(Copy(number, *_call(cluster, number, partitions)))
-    if len(own_copies) + len(copies) != 2:
+        places[number] = partitions
+    if len(own_copies) + len(places) != 2:
         raise Error(f"--copy: expected {2 - len(own_copies)} of them: DRBD mirrors a disk between two nodes")
-    return replace(settings, copies=(*own_copies, *copies))
+    if not running and first not in places:
+        raise Error(f"--copy: expected one for node {first}, which has the root")
+    return replace(settings, copies=(*own_copies, *_check_places(cluster, places)))
+
+
+def _parse_place(cluster: Cluster, text: str) -> tuple[int, list[str]]:
+    name, *partitions = text.split(":")
+    if len(partitions) not in (1, 2) or not all(partition.startswith("/") for partition in partitions):
+        raise Error(f"--copy {text}: expected NODE:DISK[:METADATA]", hint="--copy 2:/dev/sda3")
+    number = cluster.find(name).number
+    # Also for a new disk: without root failover the first node starts from it.
+    if (
+        len(partitions) == 1
+        and has_own_network(cluster.root, number)
+        and not root_conversion.is_converted(cluster.root)
+    ):
+        raise Error(
+            f"--copy {text}: the root is not converted for internal metadata",
+            hint="ssi-failover convert, or --copy NODE:DISK:METADATA",
+        )
+    return number, partitions
+
+
+def require_metadata(cluster: Cluster, copies: Sequence[Copy]) -> None:
+    """Raise Error if the init node, which runs without DRBD, has no metadata of its copy: no member would serve the root."""
+    for copy in copies:
+        if copy.node == cluster.init_node.number:
+            place = INTERNAL if copy.metadata == INTERNAL else "flex-external"
+            remote_commands.ask_node(
+                copy.node,
+                ["drbdmeta", "--force", "0", "v08", _list_paths(copy)[-1], place, "get-gi"],
+                hint="it has started without DRBD: ssi-failover on with both --copy again",
+            )
+
+
+def _list_paths(copy: Copy) -> list[str]:
+    return [f"/dev/disk/by-partuuid/{name.partition('=')[2]}" for name in copy.partitions]
 
 
 def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
@@ -55,24 +89,23 @@ def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
     The one that DRBD serves already is left alone, and waits for the other one again if it has refused that.
     """
     served = cluster.init_node.number if is_member(cluster.root) else None
-    for copy in copies:
-        if copy.node == served:
-            continue
-        partitions = [f"/dev/disk/by-partuuid/{name.partition('=')[2]}" for name in (copy.disk, copy.metadata)]
-        _call(cluster, copy.node, partitions, "make")
+    _check_places(cluster, {copy.node: _list_paths(copy) for copy in copies if copy.node != served}, "make")
     if served:
         _ask(served, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(served)])
 
 
-def _call(cluster: Cluster, number: int, partitions: Sequence[str], *more: str) -> list[str]:
-    """Return the names of the ``partitions`` of a node, after the checks that its program makes."""
+def _check_places(cluster: Cluster, places: Mapping[int, Sequence[str]], *more: str) -> list[Copy]:
+    """Return the copies on the one or two partitions of each node in ``places``, after the checks that its program makes."""
     first = cluster.init_node.number
-    device = (
-        SERVED if is_member(cluster.root) else _ask(first, ["findmnt", "--noheadings", "--output", "SOURCE", "/"])[-1]
-    )
-    size = _ask(first, ["blockdev", "--getsize64", device])[-1]
-    kind = "full" if number == first else "empty"
-    return _ask(number, [_PROGRAM, kind, *partitions, size, *more])
+    device, *metadata = places.get(first, [SERVED])
+    internal = first in places and not metadata
+    size = _ask(first, [root_conversion.ROOM, "bytes", device] if internal else ["blockdev", "--getsize64", device])[-1]
+    copies = []
+    for number, partitions in places.items():
+        kind = "full" if number == first else "empty"
+        names = _ask(number, [_PROGRAM, kind, *[*partitions, INTERNAL][:2], size, *more])
+        copies.append(Copy(number, *names[-len(partitions) :]))  # ssh may warn before them
+    return copies
 
 
 def _ask(number: int, command: Sequence[str]) -> list[str]:

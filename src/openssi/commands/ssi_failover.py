@@ -18,6 +18,7 @@ from openssi.cluster import (
     moved_filesystems,
     power_control,
     remote_commands,
+    root_conversion,
     root_copies,
     witness_keys,
 )
@@ -31,6 +32,7 @@ from openssi.core.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test")
+_CONVERSIONS = {"convert": root_conversion.convert_root, "unconvert": root_conversion.unconvert_root}
 
 
 def _parser() -> Parser:
@@ -50,7 +52,7 @@ def _parser() -> Parser:
     )
     parser.add_argument(
         "--copy",
-        metavar="NODE:DISK:METADATA",
+        metavar="NODE:DISK[:METADATA]",
         action="append",
         default=[],
         help="with on, twice: two nodes have the root on disks of their own, and DRBD keeps them equal; later once: another disk",
@@ -64,9 +66,10 @@ def _parser() -> Parser:
     parser.add_argument(
         "action",
         nargs="?",
-        choices=("status", "on", "off", "update", "move", *_OF_A_NODE, "takeover"),
+        choices=("status", "on", "off", "update", "move", *_OF_A_NODE, "takeover", *_CONVERSIONS),
         default="status",
-        help="default: status; update: after a change of /cluster/etc/failover.toml or of the nodes",
+        help="default: status; update: after a change of /cluster/etc/failover.toml or of the nodes; "
+        "convert: make room for DRBD's metadata in the root's partition",
     )
     parser.add_argument(
         "node",
@@ -95,6 +98,9 @@ def main(argv: Sequence[str]) -> int:
     """Print the state, or change it; return 1 when status finds no node that serves the root."""
     options = _parse_options(argv)
     root = root_directory()
+    if options.action in _CONVERSIONS:
+        _CONVERSIONS[options.action](root, print, dry=options.dry_run)
+        return 0
     cluster = configuration.load_cluster(root)
     settings = failover_settings.read_failover_settings(root)
     if options.action == "on":
@@ -109,6 +115,10 @@ def main(argv: Sequence[str]) -> int:
         return _move(cluster, settings, options)
     if settings is None:
         return _answer_while_off(cluster, options)
+    return _answer_while_on(cluster, settings, options)
+
+
+def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> int:
     match options.action:
         case "off":
             return _switch_off(cluster, dry=options.dry_run)
@@ -224,6 +234,8 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
         if present is None and failover_settings.read_failover_settings(cluster.root):
             _remove(cluster)
             print("root failover stays off", file=sys.stderr)
+        elif present is None and not options.dry_run:
+            root_conversion.wipe_metadata(cluster)
         raise
     return 0
 
@@ -278,3 +290,4 @@ def _remove(cluster: Cluster) -> None:
         failover.restore_grub(cluster.root)
     print("\n".join(localboot.update_boot_devices(cluster)))
     failover_update.sync_members_images(cluster.root, print_warning)
+    root_conversion.wipe_metadata(cluster)

@@ -8,7 +8,16 @@ from pathlib import Path
 import pytest
 from support.tools import ROOT
 
-from openssi.cluster import configuration, failover, failover_settings, nodes, remote_commands, root_copies
+from openssi.cluster import (
+    configuration,
+    failover,
+    failover_settings,
+    failover_update,
+    nodes,
+    remote_commands,
+    root_conversion,
+    root_copies,
+)
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.node_requests import NodeRequest
@@ -35,14 +44,14 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         assert timeout
         lines.append(" ".join([str(number), *argv]))
         match argv:
-            case ["findmnt", *_]:
-                text = "/dev/vda1"
+            case [root_conversion.ROOM, "bytes", _]:
+                text = "4000"
             case [_, "/lib/failover/mirror", "reconnect", _]:
                 text = ""
             case ["blockdev", *_]:
                 text = "4096"
-            case [_, kind, disk, metadata, "4096", *_] if kind in ("full", "empty"):
-                text = "\n".join(f"PARTUUID={ord(name[7]):x}-0{name[-1]}" for name in (disk, metadata))
+            case [_, kind, disk, metadata, *_] if kind in ("full", "empty"):
+                text = "\n".join(f"PARTUUID={ord(name[7]):x}-0{name[-1]}" for name in (disk, metadata) if "/" in name)
             case _:
                 return NodeResult(number, 1, b"mirror-disks: not known")
         return NodeResult(number, 0, text.encode())
@@ -63,6 +72,27 @@ def test_the_init_node_has_the_full_copy_and_the_other_one_is_empty(cluster: Clu
     asked.clear()
     root_copies.prepare_copies(cluster, settings.copies)
     assert [line.split()[0] for line in asked if line.endswith(" make")] == ["1", "2"]
+
+
+def test_internal_metadata_need_no_partition_and_are_not_copied(cluster: Cluster, asked: list[str]) -> None:
+    (cluster.root / root_conversion.CONVERTED).parent.mkdir(parents=True)
+    (cluster.root / root_conversion.CONVERTED).touch()
+    settings = root_copies.find_copies(cluster, SHARED, ["2:/dev/sdb1", "1:/dev/sda1"])
+    assert [settings.partitions_of(number) for number in (1, 2)] == [["PARTUUID=61-01"], ["PARTUUID=62-01"]]
+    assert "2 /usr/lib/openssi/mirror-disks empty /dev/sdb1 internal 4000" in asked
+    (cluster.root / failover_settings.SETTINGS).write_text(settings.text)
+    assert failover_settings.read_failover_settings(cluster.root) == settings
+
+
+def test_the_engine_is_not_switched_on_for_a_copy_that_has_lost_its_metadata(
+    cluster: Cluster, asked: list[str]
+) -> None:
+    update = failover_update.FailoverUpdate(
+        cluster, root_copies.find_copies(cluster, SHARED, BOTH), [], [], [], None, ""
+    )
+    with pytest.raises(Error, match="both --copy again"):
+        failover_update.apply_failover_update(update, print, print)
+    assert asked[-1] == "1 drbdmeta --force 0 v08 /dev/disk/by-partuuid/61-02 flex-external get-gi"
 
 
 def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_served_one_alone(
@@ -87,7 +117,10 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
 @pytest.mark.parametrize(
     ("texts", "says"),
     [
-        (["2:/dev/sda1"], "expected NODE:DISK:METADATA"),
+        (["2"], "expected NODE:DISK"),
+        (["2:/dev/sda1:"], "expected NODE:DISK"),
+        (["1:/dev/sda1", BOTH[1]], "ssi-failover convert"),
+        (["3:/dev/sda1", BOTH[1]], "one for node 1"),
         ([BOTH[0]], "expected 2 of them"),
         ([BOTH[0], BOTH[0]], "node 1 has a copy already"),
         (["venus:/dev/sda1:/dev/sda2", BOTH[0]], "venus"),
@@ -112,12 +145,12 @@ def test_what_a_node_refuses_is_said_with_its_number(cluster: Cluster, monkeypat
 def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: list[str]) -> None:
     settings = root_copies.find_copies(cluster, SHARED, BOTH)
     assert asked
-    files = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")
-    assert files["etc/failover.mirror"].splitlines() == [
+    texts = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")
+    assert texts["etc/failover.mirror"].splitlines() == [
         "1 10.0.0.1 PARTUUID=61-01 PARTUUID=61-02",
         "2 10.0.0.2 PARTUUID=62-01 PARTUUID=62-02",
     ]
-    assert 'name="device" value="/dev/drbd0"' in files["etc/failover.cib"]
+    assert 'name="device" value="/dev/drbd0"' in texts["etc/failover.cib"]
     nodes.add_node(cluster.root, NodeRequest(4, "52:54:00:00:00:04", "10.0.0.4", "P", "venus", failover=True))
     with pytest.raises(Error, match="expected those two that have a copy"):
         failover_settings.list_members(configuration.load_cluster(cluster.root), settings)
