@@ -36,6 +36,7 @@ def test_the_filesystem_ends_where_the_metadata_begin(debian: Chroot, sectors: i
     debian.run(["sh", "-c", f"rm -f {DISK} && truncate --size {512 * sectors} {DISK} && mkfs.ext4 -q -d /etc {DISK}"])
     assert debian.status([ROOM, "free", DISK])[0] == 1
     debian.run([ROOM, "shrink", DISK])
+    debian.run(["truncate", "--size", str(512 * sectors), DISK])  # resize2fs shortens a file, too
     assert debian.output([ROOM, "shrink", DISK]) == b""
     debian.run([*DRBDMETA, "create-md"])
     assert b"# bm_offset " + debian.output([ROOM, "bytes", DISK]) in debian.output([*DRBDMETA, "dump-md"])
