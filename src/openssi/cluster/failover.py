@@ -50,10 +50,15 @@ _WITNESS_PROGRAMS = [
 _AUTHKEY, _KEY_BYTES = "etc/corosync/authkey", 256  # corosync-keygen(8)
 
 
+def query_root_mount(columns: str) -> dict[str, str]:
+    """Return the ``columns`` of findmnt(8) for ``/`` by their names in lower case; sizes are bytes, and what is unknown is empty."""
+    output = run.output(["findmnt", "--json", "--bytes", "--output", columns, "/"], timeout=run.PATIENCE_S)
+    return {name: "" if value is None else str(value) for name, value in json.loads(output)["filesystems"][0].items()}
+
+
 def find_root_device() -> str:
     """Return UUID=… of the filesystem of ``/``; Error when the HA layer could not mount it on another node."""
-    output = run.output(["findmnt", "--json", "--output", "SOURCE,FSTYPE,UUID", "/"], timeout=run.PATIENCE_S)
-    root = json.loads(output)["filesystems"][0]
+    root = query_root_mount("SOURCE,FSTYPE,UUID")
     if root["fstype"] != "ext4" or root["source"].startswith("/dev/mapper/") or not root["uuid"]:
         raise Error(
             f"/: {root['fstype']} on {root['source']}: expected ext4 on a partition of a disk that two nodes reach",

@@ -31,6 +31,7 @@ _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
 SERVED = "/dev/drbd0"  # the copy of the root that is served
 INTERNAL = "internal"  # DRBD's word
+OFF_HINT = "ssi-failover off, and a restart of the cluster, first"
 BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
 _DEVICE = re.compile(r"UUID=[0-9a-fA-F-]+")
 _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
@@ -56,6 +57,11 @@ class Copy:
     def partitions(self) -> list[str]:
         """That of the copy, then that of the metadata if they have one."""
         return [self.disk] if self.metadata == INTERNAL else [self.disk, self.metadata]
+
+    @property
+    def metadata_index(self) -> str:
+        """The word of drbdmeta(8) for where the metadata lie."""
+        return INTERNAL if self.metadata == INTERNAL else "flex-external"
 
 
 @dataclass(frozen=True)

@@ -5,10 +5,9 @@ ext4 grows while it is mounted, but does not shrink: Debian's initramfs does tha
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
-from openssi.cluster import derived_files, failover_settings, fstab, remote_commands
+from openssi.cluster import derived_files, failover, failover_settings, fstab, remote_commands
 from openssi.cluster.configuration import Cluster
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -75,13 +74,12 @@ def wipe_metadata(cluster: Cluster) -> None:
 
 def _require_failover_off(root: Path) -> None:
     if failover_settings.is_member(root) or failover_settings.read_failover_settings(root):
-        raise Error("root failover is on", hint="ssi-failover off, and a restart of the cluster, first")
+        raise Error("root failover is on", hint=failover_settings.OFF_HINT)
 
 
 def _find_partition() -> tuple[str, int]:
     """Return the partition that is mounted as ``/``, and its free bytes."""
-    argv = ["findmnt", "--json", "--bytes", "--output", "SOURCE,FSTYPE,PARTUUID,AVAIL", "/"]
-    mount = json.loads(run.output(argv, timeout=run.PATIENCE_S))["filesystems"][0]
+    mount = failover.query_root_mount("SOURCE,FSTYPE,PARTUUID,AVAIL")
     if mount["fstype"] != "ext4" or not mount["partuuid"]:
         raise Error(
             f"/: {mount['fstype']} on {mount['source']}: expected ext4 on a partition",

@@ -9,11 +9,19 @@ from dataclasses import replace
 from openssi.cluster import remote_commands, root_conversion
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover import has_own_network
-from openssi.cluster.failover_settings import IN_LAYER, INTERNAL, SERVED, SETTINGS, Copy, FailoverSettings, is_member
+from openssi.cluster.failover_settings import (
+    IN_LAYER,
+    INTERNAL,
+    OFF_HINT,
+    SERVED,
+    SETTINGS,
+    Copy,
+    FailoverSettings,
+    is_member,
+)
 from openssi.core.errors import Error
 
 _PROGRAM = "/usr/lib/openssi/mirror-disks"
-_OFF = "ssi-failover off, and a restart of the cluster, first"
 _REFUSED = "cs:StandAlone"  # in /proc/drbd; the HA layer never disconnects a copy, so DRBD has refused the other one
 _SPLIT_BRAIN = (
     "split brain (StandAlone): it has writes that the served copy lacks; "
@@ -29,7 +37,7 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
     """
     running, first = is_member(cluster.root), cluster.init_node.number
     if running and not settings.copies:
-        raise Error("--copy: the root is on a shared disk", hint=_OFF)
+        raise Error("--copy: the root is on a shared disk", hint=OFF_HINT)
     if settings.reserve_disk:
         raise Error(
             f"--copy: {SETTINGS} has reserve-disk = true, which is for a disk that both nodes reach",
@@ -40,13 +48,13 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
     for text in texts:
         number, partitions = _parse_place(cluster, text)
         if number in places or (running and number == first):
-            raise Error(f"--copy {text}: node {number} has a copy already", hint=_OFF)
+            raise Error(f"--copy {text}: node {number} has a copy already", hint=OFF_HINT)
         places[number] = partitions
     if len(own_copies) + len(places) != 2:
         raise Error(f"--copy: expected {2 - len(own_copies)} of them: DRBD mirrors a disk between two nodes")
     if not running and first not in places:
         raise Error(f"--copy: expected one for node {first}, which has the root")
-    return replace(settings, copies=(*own_copies, *_check_places(cluster, places)))
+    return replace(settings, copies=(*own_copies, *_run_mirror_disks(cluster, places)))
 
 
 def _parse_place(cluster: Cluster, text: str) -> tuple[int, list[str]]:
@@ -71,10 +79,9 @@ def require_metadata(cluster: Cluster, copies: Sequence[Copy]) -> None:
     """Raise Error if the init node, which runs without DRBD, has no metadata of its copy: no member would serve the root."""
     for copy in copies:
         if copy.node == cluster.init_node.number:
-            place = INTERNAL if copy.metadata == INTERNAL else "flex-external"
             remote_commands.ask_node(
                 copy.node,
-                ["drbdmeta", "--force", "0", "v08", _list_paths(copy)[-1], place, "get-gi"],
+                ["drbdmeta", "--force", "0", "v08", _list_paths(copy)[-1], copy.metadata_index, "get-gi"],
                 hint="it has started without DRBD: ssi-failover on with both --copy again",
             )
 
@@ -89,13 +96,16 @@ def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
     The one that DRBD serves already is left alone, and waits for the other one again if it has refused that.
     """
     served = cluster.init_node.number if is_member(cluster.root) else None
-    _check_places(cluster, {copy.node: _list_paths(copy) for copy in copies if copy.node != served}, "make")
+    _run_mirror_disks(cluster, {copy.node: _list_paths(copy) for copy in copies if copy.node != served}, "make")
     if served:
         _ask(served, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(served)])
 
 
-def _check_places(cluster: Cluster, places: Mapping[int, Sequence[str]], *more: str) -> list[Copy]:
-    """Return the copies on the one or two partitions of each node in ``places``, after the checks that its program makes."""
+def _run_mirror_disks(cluster: Cluster, places: Mapping[int, Sequence[str]], *more: str) -> list[Copy]:
+    """Return the copies on the one or two partitions of each node in ``places``, after the checks that its program makes.
+
+    With "make" as ``more``, it writes their metadata.
+    """
     first = cluster.init_node.number
     device, *metadata = places.get(first, [SERVED])
     internal = first in places and not metadata

@@ -10,11 +10,9 @@ from openssi_build.lab.small_members import MIB, SIZE_MIB
 from openssi_build.upstream import chroot
 
 COPIES = (Copy(1, "PARTUUID=53534901-01"), Copy(2, "PARTUUID=53534902-01", "PARTUUID=53534902-02"))
-_SIZES_MIB = (
-    SIZE_MIB + 1,
-    4,
-)  # of the partition with the root and room for internal metadata, and of that for external ones
-_PARTITIONS = ((2048, _SIZES_MIB[0] * 2048), ((1 + _SIZES_MIB[0]) * 2048, _SIZES_MIB[1] * 2048))
+_COPY_MIB = SIZE_MIB + 1  # with room for internal metadata
+_METADATA_MIB = 4  # of the partition for external ones
+_PARTITIONS = ((2048, _COPY_MIB * 2048), ((1 + _COPY_MIB) * 2048, _METADATA_MIB * 2048))
 
 
 def make_mirrored_disks(session: chroot.Chroot, directory: Path, content: Path) -> dict[int, Path]:
@@ -25,10 +23,10 @@ def make_mirrored_disks(session: chroot.Chroot, directory: Path, content: Path) 
 def _make_disk(session: chroot.Chroot, directory: Path, copy: Copy, content: Path | None) -> Path:
     """Return the disk of a node: with ``content``, and metadata that say that it is complete, or empty."""
     first, second = (session.path / f"srv/partition{number}" for number in (1, 2))
-    first.write_bytes((content.read_bytes() if content else b"").ljust(_SIZES_MIB[0] * MIB, b"\0"))
-    second.write_bytes(bytes(_SIZES_MIB[1] * MIB))
-    metadata, place = (first, INTERNAL) if copy.metadata == INTERNAL else (second, "flex-external")
-    program = ["drbdmeta", "--force", "0", "v08", f"/srv/{metadata.name}", place]
+    first.write_bytes((content.read_bytes() if content else b"").ljust(_COPY_MIB * MIB, b"\0"))
+    second.write_bytes(bytes(_METADATA_MIB * MIB))
+    metadata = first if copy.metadata == INTERNAL else second
+    program = ["drbdmeta", "--force", "0", "v08", f"/srv/{metadata.name}", copy.metadata_index]
     session.run([*program, "create-md"])
     if content:
         session.run([*program, "set-gi", "1234567890ABCDE0:0:0:0:1:1"])
