@@ -66,6 +66,12 @@ def take_calls(tree: Path) -> list[str]:
     return calls
 
 
+def test_a_node_that_has_never_served_the_root_does_nothing(tree: Path) -> None:
+    (tree / "run/ssi/root/served-here").unlink()
+    assert script(FOLLOW, tree) == ""
+    assert not (tree / "calls").exists()
+
+
 def test_the_node_that_serves_the_root_runs_what_runs_once_until_it_has_left_the_root(tree: Path) -> None:
     for calls in ([RELOAD, CHRONY, START], [CHRONY, START]):  # the second call finishes an interrupted first one
         assert script(FOLLOW, tree) == "node 2 is the init node\n"

@@ -50,7 +50,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
                 text = ""
             case ["blockdev", *_]:
                 text = "4096"
-            case [_, kind, disk, metadata, *_] if kind in ("full", "empty"):
+            case [_, kind, disk, metadata, size, *_] if kind in ("full", "empty"):
+                assert size == ("4000" if metadata == "internal" else "4096")
                 text = "\n".join(f"PARTUUID={ord(name[7]):x}-0{name[-1]}" for name in (disk, metadata) if "/" in name)
             case _:
                 return NodeResult(number, 1, b"mirror-disks: not known")
@@ -117,8 +118,8 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
 @pytest.mark.parametrize(
     ("texts", "says"),
     [
-        (["2"], "expected NODE:DISK"),
-        (["2:/dev/sda1:"], "expected NODE:DISK"),
+        (["2"], r"expected NODE:DISK\[:METADATA\]"),
+        (["2:/dev/sda1:"], r"expected NODE:DISK\[:METADATA\]"),
         (["1:/dev/sda1", BOTH[1]], "ssi-failover convert"),
         (["3:/dev/sda1", BOTH[1]], "one for node 1"),
         ([BOTH[0]], "expected 2 of them"),
