@@ -316,7 +316,7 @@ def test_a_node_that_is_drained_or_stops_its_service_gets_no_new_connections(
 def test_logins_avoid_a_busy_node(members: Members, client: OutsideClient) -> None:
     members.needs("cvip")
     members.ok("setport_weight --start-port=22 --by-load")
-    members.ok("systemd-run --unit busy sh -c 'yes >/dev/null & yes >/dev/null'", on=3)
+    members.ok("systemd-run --unit busy --nice 19 sh -c 'seq 8 | xargs -P 8 -n 1 yes >/dev/null'", on=3)
     weights = r"\A(?=[\s\S]*\.3:22 +Route +1 )[\s\S]*:22 +Route +\d\d "
     members.until(f"ipvsadm -Ln -t {CVIP}:22", weights, BOOT_S)
     client.wait_for_answers(f"for try in 1 2 3 4; do {LOGIN}; done | grep -c '[12]'; true", "4")

@@ -58,14 +58,16 @@ def plan_pools(
     pools: Pools = {}
     for node, ports in sorted(reported.items()):
         drained = node in leaving or node in settings.drained
-        load = loads[node].load if loads and node in loads else 1.0
         for port in ports:
-            # UDP: each packet goes by the weights of its moment
-            if weight := settings.weight(port.number, node, load if port.protocol == "tcp" else 1.0):
+            if weight := settings.weight(port.number, node):
                 pools.setdefault(port, {})[node] = 0 if drained else weight
-    for pool in pools.values():
+    for port, pool in pools.items():
         if any(weight for node, weight in pool.items() if node not in silent):
             pool.update({node: 0 for node in pool if node in silent})
+        if loads and port.protocol == "tcp":  # UDP: each packet goes by the weights of its moment
+            serving = {node: loads[node].load for node, weight in pool.items() if weight and node in loads}
+            least = min(serving.values(), default=0.0)
+            pool.update({node: settings.weight(port.number, node, load - least) for node, load in serving.items()})
     return dict(sorted(pools.items()))
 
 

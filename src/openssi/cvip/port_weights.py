@@ -18,7 +18,7 @@ FILE = "cluster/etc/cvip.toml"
 NFS = 2049  # has a state for each client on its server: never balanced
 HIGHEST_PORT = 65535
 HIGHEST_WEIGHT = 65535
-_IDLE_SHARE = 32  # how many times more connections an idle node gets than a busy one
+_IDLE_SHARE = 32  # how many times more connections the quietest node gets than a busy one
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class PortWeight:
             raise ValueError(f"weight {self.weight}: expected 0 to {highest}")
 
     def weight_at(self, load: float) -> int:
-        """Return the weight of a node with ``load``, in which 1 is a task for each processor; each fifth halves it with ``by_load``."""
+        """Return the weight of a node with ``load`` tasks per processor more than the quietest; each fifth halves it with ``by_load``."""
         return self.weight * 2 ** round(5 * max(0.0, 1 - load)) if self.by_load else self.weight
 
     def covers(self, other: PortWeight) -> bool:
@@ -66,7 +66,7 @@ class CvipSettings:
     ports: tuple[PortWeight, ...] = ()
 
     def weight(self, port: int, node: int, load: float = 1.0) -> int:
-        """Return the weight of ``port`` on ``node``, which has ``load``; 0 if it is not balanced there."""
+        """Return the weight of ``port`` on ``node``, which has ``load`` more than the quietest; 0 if it is not balanced there."""
         if port == NFS:
             return 0
         rules = (rule for rule in reversed(self.ports) if rule.first <= port <= rule.last)

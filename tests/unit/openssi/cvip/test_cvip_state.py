@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from support.commands import run_command
 
+from openssi.cluster.load_figures import Load
 from openssi.core.listening_sockets import Port
 from openssi.cvip import cvip_state, original_settings, port_weights
 from openssi.cvip.cvip_state import CvipState, Share, plan_pools
@@ -33,6 +34,15 @@ def test_a_silent_node_gets_no_new_connections_unless_nobody_else_is_left() -> N
     settings = CvipSettings((), (PortWeight(53, 80),))
     reported = {1: frozenset([HTTP]), 2: frozenset([HTTP, DNS]), 3: frozenset([DNS])}
     assert plan_pools(settings, reported, [], silent=[2, 3]) == {HTTP: {1: 1, 2: 0}, DNS: {2: 1, 3: 1}}
+
+
+@pytest.mark.parametrize("least", [0.0, 3.0])
+def test_the_quietest_node_that_serves_gets_most_connections_however_busy_all_are(least: float) -> None:
+    settings = CvipSettings((4,), (PortWeight(53, 80, by_load=True),))
+    averages = {1: least + 2, 2: least, 3: least + 0.4, 4: 0.0}
+    loads = {node: Load(node, load, 1, 1, 1024, 512, 60, "6.12", 100) for node, load in averages.items()}
+    pools = plan_pools(settings, dict.fromkeys(range(1, 6), frozenset([HTTP, DNS])), [], loads=loads)
+    assert pools == {HTTP: {1: 1, 2: 32, 3: 8, 4: 0, 5: 1}, DNS: {1: 1, 2: 1, 3: 1, 4: 0, 5: 1}}
 
 
 def test_a_report_says_what_was_reported_and_a_load_is_none() -> None:
