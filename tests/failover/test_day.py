@@ -152,7 +152,7 @@ def test_a_user_s_floods_end_no_daemon_and_take_no_node_down(day: Day, number: i
     day.ok("! grep . /tmp/reached", on=number)
     assert before - day.processes(number) == set()
     # "max" counts how often a unit has reached its MemoryMax.
-    day.ok("! grep -E '^(max|oom) [1-9]' /sys/fs/cgroup/system.slice/openssi-*/memory.events", on=number)
+    day.ok("! grep -E '^(max|oom) [1-9]' /sys/fs/cgroup/{,system.slice/}openssi-*/memory.events", on=number)
     assert day.one.text.count("nodedown") == downs
     day.expect_health()
 

@@ -104,7 +104,7 @@ class Tour(Walk):
 
     def drop_programs(self, number: int) -> None:
         """Let node ``number`` give up what it has in memory of its programs: it reads their files again."""
-        reclaim = "for slice in /sys/fs/cgroup/*.slice; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
+        reclaim = "for slice in /sys/fs/cgroup/*.slice /sys/fs/cgroup/*.service; do echo 1G >$slice/memory.reclaim; done 2>/dev/null"
         self.ok(f"onnode {number} sh -c '{reclaim}; systemctl --failed --no-legend; busctl list >/dev/null'")
 
     def start_writing(self) -> None:

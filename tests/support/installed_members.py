@@ -1,0 +1,180 @@
+"""Installed machines that become members of root failover, and what an administrator does to them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from openssi.core.errors import Error
+from openssi.core.qemu import qemu_command
+from openssi_build.lab import machines
+from openssi_build.lab.walk import BOOT_S, PROMPT
+from support.outside_client import CVIP, PEER, PEER_PORT
+from support.tour import Tour
+
+NUMBERS = (1, 2, 3)
+SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
+
+
+@dataclass
+class Members(Tour):
+    """Three machines with a watchdog and a disk of their own each; machines 1 and 2 reach the disk with the root, and one for /home.
+
+    With ``copy``, machine 2 has that disk instead.
+    """
+
+    copy: Path | None = None
+
+    def command(self, number: int, first: str) -> list[str]:
+        """Return the qemu command of a machine that starts from ``first``: card, own (its own disk) or shared (the root's disk)."""
+        at = {device: ",bootindex=1" if device == first else "" for device in ("card", "own", "shared")}
+        own, shared = (self.lab.directory / f"{name}.img" for name in (f"node{number}", "shared"))
+        argv = [
+            *qemu_command(f"node{number}", memory_mib=1024),
+            "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
+            "-drive", f"if=none,id=own,format=raw,file={own},cache=unsafe",
+            "-device", "ich9-ahci,id=sata", "-device", f"ide-hd,drive=own,bus=sata.0{at['own']}",
+            "-netdev", f"vde,id=inside,sock={self.lab.switch}",
+            "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={machines.machine_mac(number)}"
+            f"{at['card'] or ',romfile='}",
+        ]  # fmt: skip
+        if number != 3:
+            root = self.copy if self.copy and number == 2 else shared
+            argv += ["-drive", f"if=none,id=shared,format=raw,file={root},cache=unsafe,file.locking=off"]
+            argv += ["-device", f"virtio-blk-pci,drive=shared,addr=0xf{at['shared']}"]
+            argv += [
+                "-drive",
+                f"if=none,id=home,format=raw,file={self.lab.directory / 'home.img'},cache=unsafe,file.locking=off",
+            ]
+            argv += ["-device", "virtio-blk-pci,drive=home,addr=0x12"]
+        if number == 1:
+            argv += ["-netdev", "user,id=outside,ipv6=off"]
+            argv += ["-device", "virtio-net-pci,netdev=outside,addr=0x10,romfile="]
+        return argv
+
+    def switch_on(self, number: int, first: str) -> None:
+        """Start machine ``number`` from ``first``."""
+        self.lab.start(number, self.command(number, first))
+
+    def add_machine(self, number: int) -> None:
+        """Start machine ``number`` from its card, and make it a node."""
+        self.meet(number, self.command(number, "card"))
+        self.add(number)
+        self.lab.machines[number].wait(PROMPT, BOOT_S)
+
+    def give_boot_device(self, number: int, options: str) -> None:
+        """Make the first partition of the node's own disk its boot device, with further ``options`` of ssi-chnode."""
+        self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
+        self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
+        self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
+
+    def move_root(self, number: int) -> None:
+        """Let node ``number`` serve the root."""
+        self.server(NUMBERS)
+        self.ok(f"ssi-failover move {number}", on=3)
+        assert self.server(NUMBERS) == number
+
+    def shut_down(self, line: str, on: int) -> None:
+        """Type ``line``, which takes the whole cluster down; each machine must end by itself, not by its watchdog."""
+        self.lab.machines[on].send(f"{line}\n")
+        for machine in self.lab.machines.values():
+            machine.wait_end(BOOT_S)
+            assert re.search(r"reboot: (Power down|Restarting system)", machine.text), machine.log
+
+    def start_members(self) -> int:
+        """Start all machines from their own disks, and return the number of the node that serves the root."""
+        for number in NUMBERS:
+            self.switch_on(number, "own")
+        for number in NUMBERS:
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+        return self.server(NUMBERS)
+
+    def switch_failover_on(self, more: str = "") -> None:
+        """Switch root failover on, and restart all; an emulated machine may not run for seconds, so the times are long."""
+        self.ok(f"ssi-failover on --witness 3{more}")
+        self.ok(
+            "sed -i 's/^token-ms = 3000/token-ms = 10000/; s/^watchdog-s = 5/watchdog-s = 30/' /cluster/etc/failover.toml"
+        )
+        self.ok("ssi-failover update")
+        self.shut_down("ssi-shutdown -r -t 1500", on=1)
+        self.start_members()
+
+    def switch_failover_off(self) -> None:
+        """Let node 1 serve the root, switch root failover off, and restart all."""
+        self.move_root(1)
+        self.ok("ssi-failover off")
+        self.shut_down("ssi-shutdown -r -t 1500", on=1)
+
+    def start_without_failover(self) -> None:
+        """Start node 1 from the root's disk, and the others from their own."""
+        self.switch_on(1, "shared")
+        for number in (2, 3):
+            self.switch_on(number, "own")
+        for number in NUMBERS:
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+        self.until("cluster -v", r"^1: UP .* init[\s\S]*^2: UP .* node[\s\S]*^3: UP .* node", BOOT_S)
+        assert "root failover is off" in self.ok("ssi-failover")
+
+    def lose_server(self) -> int:
+        """Cut the power of the node that serves the root, and return its number: another one must serve it with all services."""
+        first = self.server(NUMBERS)
+        second = 3 - first
+        self.ok(f"echo {second} >/srv/file && sync /srv/file", on=3)
+        self.ok("touch /home/file && findmnt /home && sync /home/file", on=3)
+        self.lab.machines[first].kill()
+        assert self.server((second, 3)) == second
+        self.until("cluster -v", rf"^{first}: DOWN .* node$", BOOT_S, on=3)
+        services = len(SERVICES.split())
+        self.until(f"onnode {second} systemctl is-active {SERVICES}", rf"(^active\s+){{{services}}}", BOOT_S, on=3)
+        assert str(second) in self.lines("cat /srv/file", on=second)
+        self.ok("touch /home/file && findmnt /home", on=3)
+        return first
+
+    def start_peers(self) -> None:
+        """Let every node answer with its number at PEER_PORT of the CVIP, until it restarts."""
+        for number in NUMBERS:
+            self.until("ip -4 address", re.escape(CVIP), BOOT_S, on=number)
+            self.ok(f"systemd-run python3 /srv/{PEER.name} serve {CVIP} {PEER_PORT} {number}", on=number)
+        pool = f"onnode init ipvsadm -Ln -t {CVIP}:{PEER_PORT} | grep -c 'Route *1 '"
+        self.until(pool, r"^3$", BOOT_S, on=3)
+
+    def roll(self, on: int, numbers: Sequence[int], more: str = "") -> None:
+        """Type the rolling reboot on node ``on``, and switch on each of ``numbers`` when it has ended by itself."""
+        self.lab.machines[on].send(f"ssi-shutdown --rolling -t 1500 {more}\n")
+        for number in numbers:
+            machine = self.lab.machines[number]
+            machine.wait_end(BOOT_S)
+            assert "reboot: Restarting system" in machine.text, machine.log
+            self.switch_on(number, "own")
+        for number in numbers:
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+
+    def wait_for_equal_copies(self) -> None:
+        """Wait until DRBD has copied what one of the two disks lacks."""
+        self.until("ssi-failover --json", r'"other-copy": null', BOOT_S, on=3)
+
+    def come_back_as_a_node(self, number: int) -> None:
+        """Switch machine ``number`` on, which served the root before; the other one must go on serving it.
+
+        If it is there before the engine has given its last life up, it is reset once.
+        """
+        self.switch_on(number, "own")
+        try:
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+        except Error:
+            assert not self.lab.machines[number].running
+            self.switch_on(number, "own")
+            self.lab.machines[number].wait(PROMPT, BOOT_S)
+        assert self.server(NUMBERS) == 3 - number
+        self.until("cluster -v", rf"^{number}: UP .* node$", BOOT_S, on=3)
+
+    def server(self, ready: Sequence[int]) -> int:
+        """Wait until the nodes ``ready`` take part and one of them is the init node; return its number."""
+        on = max(ready)
+        words = [rf"node {number}: (?:ready|serves the root)" for number in ready]
+        output = self.until("ssi-failover", r"[\s\S]*".join(words), BOOT_S, on=on)
+        number = int(re.findall(r"node (\d): serves the root", output)[0])
+        self.until("cluster -v", rf"^{number}: UP .* init", BOOT_S, on=on)
+        return number
