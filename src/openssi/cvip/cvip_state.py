@@ -65,10 +65,15 @@ def plan_pools(
         if any(weight for node, weight in pool.items() if node not in silent):
             pool.update({node: 0 for node in pool if node in silent})
         if loads and port.protocol == "tcp":  # UDP: each packet goes by the weights of its moment
-            serving = {node: loads[node].load for node, weight in pool.items() if weight and node in loads}
-            least = min(serving.values(), default=0.0)
-            pool.update({node: settings.weight(port.number, node, load - least) for node, load in serving.items()})
+            surplus = _compare_loads([node for node, weight in pool.items() if weight], loads)
+            pool.update({node: settings.weight(port.number, node, load) for node, load in surplus.items()})
     return dict(sorted(pools.items()))
+
+
+def _compare_loads(nodes: Collection[int], loads: Mapping[int, Load]) -> dict[int, float]:
+    """Return how much busier than the quietest of ``nodes`` each with a load is: 1 is a task per processor, or twice as many if that is more."""
+    least = min((loads[node].load if node in loads else 0.0 for node in nodes), default=0.0)
+    return {node: (loads[node].load - least) / max(1.0, least) for node in nodes if node in loads}
 
 
 def plan_shares(settings: CvipSettings, pools: Pools, addresses: Mapping[int, str]) -> Shares:

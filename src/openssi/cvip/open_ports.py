@@ -1,8 +1,8 @@
 """The ports at which each node accepts connections to the CVIP, as it reports them to all others by node_datagrams.
 
 A node reports when its ports change, and each second. It also reports when it has seen new settings, which the others' NFS clients
-hide for a time. Whether it lives is for the membership to say; only where that is silent, a node that has reported nothing for some
-seconds counts as gone.
+hide for a time. Whether it lives is for the membership to say; a node that has reported nothing for some seconds
+gets no new connections.
 """
 
 from __future__ import annotations

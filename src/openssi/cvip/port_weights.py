@@ -45,7 +45,7 @@ class PortWeight:
             raise ValueError(f"weight {self.weight}: expected 0 to {highest}")
 
     def weight_at(self, load: float) -> int:
-        """Return the weight of a node with ``load`` tasks per processor more than the quietest; each fifth halves it with ``by_load``."""
+        """Return the weight of a node with ``load`` more than the quietest, of which 1 is busy; each fifth halves it with ``by_load``."""
         return self.weight * 2 ** round(5 * max(0.0, 1 - load)) if self.by_load else self.weight
 
     def covers(self, other: PortWeight) -> bool:

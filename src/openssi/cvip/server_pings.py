@@ -1,6 +1,6 @@
 """Which servers of the CVIP have fallen silent: the director pings them, and knows it seconds before the membership gives a node up.
 
-The kernel answers a ping, so a busy node is not taken for a dead one. The membership alone removes a node from the pools.
+The kernel answers a ping, so a busy node is not taken for a dead one. The membership alone ends a node's open connections.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ _LONGEST_PAUSE_S = 2.0  # others take a node for silent after open_ports.STALE_S
 def choose_pause(work_s: float, usual_s: float) -> float:
     """Return the seconds until work is repeated that took ``work_s`` seconds of the processor: ``usual_s``, or more on a slow node.
 
-    The daemon has priority over sshd and the membership: it pauses 19 times as long as it works, up to a limit.
+    The daemon has priority over sshd and other services: it pauses 19 times as long as it works, up to a limit.
     """
     return min(max(19 * work_s, usual_s), _LONGEST_PAUSE_S)
 

@@ -36,13 +36,16 @@ def test_a_silent_node_gets_no_new_connections_unless_nobody_else_is_left() -> N
     assert plan_pools(settings, reported, [], silent=[2, 3]) == {HTTP: {1: 1, 2: 0}, DNS: {2: 1, 3: 1}}
 
 
-@pytest.mark.parametrize("least", [0.0, 3.0])
-def test_the_quietest_node_that_serves_gets_most_connections_however_busy_all_are(least: float) -> None:
+@pytest.mark.parametrize(
+    ("averages", "weights"),
+    [([2, 0, 0.4], [1, 32, 8]), ([6, 3, 4.2], [1, 32, 8]), ([20, 21, 21], [32, 32, 32]), ([50], [1, 1, 1])],
+)
+def test_the_quietest_node_that_serves_gets_most_connections(averages: list[float], weights: list[int]) -> None:
     settings = CvipSettings((4,), (PortWeight(53, 80, by_load=True),))
-    averages = {1: least + 2, 2: least, 3: least + 0.4, 4: 0.0}
-    loads = {node: Load(node, load, 1, 1, 1024, 512, 60, "6.12", 100) for node, load in averages.items()}
-    pools = plan_pools(settings, dict.fromkeys(range(1, 6), frozenset([HTTP, DNS])), [], loads=loads)
-    assert pools == {HTTP: {1: 1, 2: 32, 3: 8, 4: 0, 5: 1}, DNS: {1: 1, 2: 1, 3: 1, 4: 0, 5: 1}}
+    figures = [*enumerate(averages, 1), (4, 0.0)]
+    loads = {node: Load(node, load, 1, 1, 1024, 512, 60, "6.12", 100) for node, load in figures}
+    pools = plan_pools(settings, dict.fromkeys(range(1, 5), frozenset([HTTP, DNS])), [], loads=loads)
+    assert pools == {HTTP: dict(enumerate([*weights, 0], 1)), DNS: {1: 1, 2: 1, 3: 1, 4: 0}}
 
 
 def test_a_report_says_what_was_reported_and_a_load_is_none() -> None:
