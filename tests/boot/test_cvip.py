@@ -114,6 +114,16 @@ def test_connections_that_avoided_a_drained_node_survive_a_move_of_the_director(
     assert nodes.do("on 2 ip route show table local dev eth0 10.0.0.100") == ""
 
 
+def test_a_node_with_a_card_outside_answers_there_what_the_director_passes_over_the_interconnect(nodes: Nodes) -> None:
+    nodes.write(BALANCED)
+    nodes.do("for number in 1 2; do on $number sysctl net.ipv4.conf.all.rp_filter=2; done")  # as on Debian
+    nodes.do("separate; restart 3 2 1; until_pool '80:2=1 81:1=1 81:2=1'")
+    nodes.do("until ip -n node1 address show eth1 | grep -q $cvip; do sleep 1; done")
+    assert nodes.do("ask 8") == "2"
+    nodes.do("set_cvip 10.0.0.100; ip link set port9 up; restart 1")
+    nodes.do("until ip -n node1 address show eth0 | grep -q $cvip; do sleep 1; done")
+
+
 def test_a_client_outside_sees_its_export_alone_and_keeps_its_lock_over_a_restart(nodes: Nodes) -> None:
     nodes.do(
         "leave 2; leave 3; boot; echo '/home 10.0.0.9(rw,no_root_squash,fsid=5,subtree_check)' >/nodes/root/cluster/etc/exports"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support import devices, started_units
+from support.outside_client import CVIP
 from support.terminal import on_a_terminal
 from support.tools import needs
 from support.tour import UPGRADED, Tour, empty, failed_units, proxy
@@ -172,7 +173,7 @@ def test_2_5_a_driver_may_be_named_before_the_package_is_there(walk: Tour) -> No
 
 def test_2_6_the_package_asks_and_makes_the_first_node(walk: Tour) -> None:
     walk.needs("2.5")
-    walk.install()
+    walk.install(CVIP)
     table = walk.ok("cat /etc/clustertab")
     assert re.search(r"^1\s+10\.10\.0\.1\s+52:54:00:0a:0a:01\s+P\s+1\s+-$", table, re.MULTILINE)
     walk.reached.add("2.6")
@@ -188,6 +189,14 @@ def test_2_7_the_first_node_is_up_after_a_reboot(walk: Tour) -> None:
         assert "/dev/mapper/data-home" in walk.ok("findmnt /home")
         assert "crypt" in walk.ok("lsblk --noheadings --output TYPE $(swapon --noheadings --show=NAME)")
     walk.reached.add("2.7")
+
+
+def test_2_6_4_the_first_node_has_the_cvip_that_was_answered(walk: Tour) -> None:
+    walk.needs("2.7")
+    walk.until(f"ip -4 address show dev {machines.CARD}", re.escape(f"{CVIP}/"), BOOT_S)
+    assert f"CVIP {CVIP}: node 1 distributes" in walk.ok("cluster --cvip")
+    # Its daemon takes a tenth of each emulated machine.
+    walk.ok("sed -i /^cvip/d /cluster/etc/cluster.toml && systemctl restart openssi-cvip")
 
 
 def test_3_1_a_floppy_and_a_stick_are_written(walk: Tour) -> None:
@@ -328,16 +337,15 @@ def test_3_6_onnode_keeps_user_directory_status_and_input(walk: Tour) -> None:
 
 def test_the_cvip_is_set_later_and_removed_as_its_readme_says(walk: Tour) -> None:
     walk.needs("3.4")
-    cvip = f"{machines.NETWORK}.100"
     follow = "onall systemctl restart openssi-cvip"
-    walk.ok(f"echo 'cvip = \"{cvip}\"' >>/cluster/etc/cluster.toml && {follow}")
+    walk.ok(f"echo 'cvip = \"{CVIP}\"' >>/cluster/etc/cluster.toml && {follow}")
     walk.ok("setport_weight --start-port=22")
     # sshd runs on every node
     walk.until("cluster --cvip", r"^ +tcp/22 +node 1, 2", BOOT_S)
-    walk.until("ipvsadm -Ln", rf"{cvip}:22 +mh[\s\S]*{machines.NETWORK}\.2:22 +Route +1 ", BOOT_S)
-    assert f"{cvip}/32" in walk.ok("ip -4 address show dev lo", on=2)
+    walk.until("ipvsadm -Ln", rf"{CVIP}:22 +mh[\s\S]*{machines.NETWORK}\.2:22 +Route +1 ", BOOT_S)
+    assert f"{CVIP}/32" in walk.ok("ip -4 address show dev lo", on=2)
     walk.ok(f"sed -i /^cvip/d /cluster/etc/cluster.toml && {follow}")
-    assert cvip not in walk.ok("ip -4 address; ipvsadm -Ln")
+    assert CVIP not in walk.ok("ip -4 address; ipvsadm -Ln")
 
 
 def test_apt_on_another_node_changes_the_root_on_the_init_node_and_dpkg_itself_refuses(walk: Tour) -> None:

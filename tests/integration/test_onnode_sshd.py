@@ -122,13 +122,13 @@ def test_a_program_from_another_node_is_put_where_it_yields_to_those_of_this_nod
     assert int(results["guest"][1]) >= int(results["nodes_bash-ll"][1].split()[0])
 
 
-def test_every_function_that_executes_a_file_is_levelled_but_no_static_program(
+def test_every_function_that_executes_a_file_is_levelled_but_no_static_or_setuid_program(
     results: dict[str, tuple[int, str]],
 ) -> None:
     status, text = results["exec_functions"]
     names = ("execve", "execv", "execvp", "execvpe", "execl", "execlp", "execle", "fexecve", "execveat")
     expected = [f"{name} 2:1:a b,it's" for name in (*names, "posix_spawn", "posix_spawnp")]
-    assert (status, text) == (0, " ".join([*expected, "static 3"]))
+    assert (status, text) == (0, " ".join([*expected, "static 3", "plain 2", "setuid 3"]))
 
 
 def test_programs_do_the_same_with_the_library_of_load_levelling(machine: PackageChroot) -> None:

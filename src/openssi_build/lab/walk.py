@@ -25,7 +25,7 @@ _CREATE = (
     (r"Number of this node.*: ?", "1"),
     (r"Network card of the interconnect.*: ?", machines.CARD),
     (r"Network boot protocol.*: ?", "PXE"),
-    (r"virtual IP address.*: ?", ""),
+    (r"virtual IP address.*: ?", "{cvip}"),
     (r"Name of the cluster.*: ?", CLUSTER),
     (r"other nodes reach too\?.*\] ?", "no"),
     (r"with these answers\?.*\] ?", "yes"),
@@ -119,9 +119,9 @@ class Walk:
             self.ok(f"{line} 2>&1 | cat")
         self.dialogue(upgrade, [(r"DOWNGRADED:\s+libproc2-0 procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S)
 
-    def install(self) -> None:
+    def install(self, cvip: str = "") -> None:
         """Step 2.6: the package asks its questions and makes the first node."""
-        questions = [(r"\[Y/n\] ", "y"), *_CREATE]
+        questions = [(r"\[Y/n\] ", "y"), *((question, answer.format(cvip=cvip)) for question, answer in _CREATE)]
         ready = rf"This machine is node 1 of {CLUSTER}\. Reboot it[\s\S]*?{PROMPT}"
         self.dialogue(self.steps["step-2-6"][0], questions, ready, BOOT_S)
 

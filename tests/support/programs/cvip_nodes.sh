@@ -19,6 +19,15 @@ on() {
 serve() { on "$1" sh -c 'echo $$ >"$0.pid"; exec "$serve_cvip" >>"$0.log" 2>&1' "$nodes/$1" & }
 leave() { kill "$(cat "$nodes/$1.pid")"; }
 
+# restart N...: end the daemons there, and start them again
+restart() {
+    for number; do
+        leave "$number"
+        while kill -0 "$(cat "$nodes/$number.pid")" 2>/dev/null; do sleep 1; done
+        serve "$number"
+    done
+}
+
 # boot: start systemd as node 1 and the NFS server of the root, which is in $nodes/root; inside COMMAND...: run it there
 boot() {
     mkdir "$nodes/root"
@@ -50,14 +59,19 @@ on_network() {
 # ask COUNT [N]: the nodes that answer the client's requests for http, or those of node N, each once
 # shellcheck disable=SC2016 # expanded there
 ask() {
-    on "${2:-9}" sh -c 'for _ in $(seq "$0"); do busybox wget -T 60 -q -O - http://10.0.0.100/number || echo none; done' "$1" | sort -u | xargs
+    on "${2:-9}" sh -c 'for _ in $(seq "$0"); do busybox wget -T 60 -q -O - "http://$1/number" || echo none; done' "$1" "$cvip" | sort -u | xargs
+}
+
+# set_cvip ADDRESS: for the daemons that start from now on
+set_cvip() {
+    cvip=$1
+    sed -i "s/^cvip = .*/cvip = \"$cvip\"/" "$nodes/shared/cluster/etc/cluster.toml"
 }
 
 # separate: before a daemon starts, leave this network to the nodes. The client and the CVIP $cvip are in another one, in which nodes 1 and 2
 # have a further card.
 separate() {
-    cvip=198.51.100.100
-    sed -i "s/^cvip = .*/cvip = \"$cvip\"/" "$nodes/shared/cluster/etc/cluster.toml"
+    set_cvip 198.51.100.100
     ip link set port9 down
     ip link add outside type bridge
     ip link set outside up
@@ -106,7 +120,7 @@ switch_off() { ip link set "port$1" down && kill -STOP "$(cat "$nodes/$1.pid")";
 switch_on() { on "$1" ipvsadm --clear && kill -CONT "$(cat "$nodes/$1.pid")" && ip link set "port$1" up; }
 
 [ -z "${own_kernel:-}" ] || mount --mkdir -t tracefs tracefs "$nodes/sys/kernel/tracing"
-director=1
+director=1 cvip=10.0.0.100
 mkdir -p /run/netns "$nodes/shared/etc/openssi" "$nodes/shared/cluster/etc"
 {
     printf '1\t10.0.0.1\t52:54:00:00:00:01\tP\t1\t-\n'

@@ -1,4 +1,4 @@
-"""Run as root on node 3, with OPENSSI_LOADLEVEL=1: each function that executes a file brings the program to node 2, unless it is static.
+"""Run as root on node 3, with OPENSSI_LOADLEVEL=1: each function that executes a file brings the program to node 2, unless it is static or setuid.
 
 In place of the daemon this process names node 2 for every program. The program prints its node and its words.
 """
@@ -13,7 +13,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 WORDS = ["where", "a b", "it's"]
-NODE = ["busybox", "cat", "/run/ssi/nodenum"]
 WHERE = "/srv/work/where"
 library = ctypes.CDLL(None, use_errno=True)
 encoded = [word.encode() for word in WORDS]
@@ -23,6 +22,11 @@ environment = (ctypes.c_char_p * (len(os.environ) + 1))(*(f"{k}={v}".encode() fo
 opened = os.open(WHERE, os.O_RDONLY)
 directory = os.open("/srv/work", os.O_RDONLY)
 here = os.fsencode(WHERE)
+# In a script: the name of a file below /run among its words would keep any program here.
+Path("node").write_text("read node </run/ssi/nodenum; echo $node\n")
+shutil.copy("/usr/bin/busybox", "busybox-static")
+shutil.copy("/usr/bin/dash", "plain")
+Path(shutil.copy("/usr/bin/dash", "setuid")).chmod(0o4755)
 
 DAEMON = "/run/openssi-loadlevel/socket"
 Path(DAEMON).unlink()
@@ -48,7 +52,9 @@ CALLS: dict[str, Callable[[], object]] = {
     "execveat": lambda: library.execveat(directory, b"where", argv, environment, 0),
     "posix_spawn": lambda: os.waitpid(os.posix_spawn(WHERE, WORDS, os.environ), 0),
     "posix_spawnp": lambda: os.waitpid(os.posix_spawnp("where", WORDS, os.environ), 0),
-    "static": lambda: os.execv(shutil.copy("/usr/bin/busybox", "/srv/work/busybox"), NODE),
+    "static": lambda: os.execv("./busybox-static", ["busybox-static", "sh", "node"]),
+    "plain": lambda: os.execv("./plain", ["plain", "node"]),
+    "setuid": lambda: os.execv("./setuid", ["setuid", "node"]),
 }
 for name, call in CALLS.items():
     print(name, end=" ", flush=True)
