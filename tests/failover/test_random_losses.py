@@ -7,29 +7,25 @@ from __future__ import annotations
 
 import contextlib
 import random
-import re
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
+from support.member_consoles import find_server, switch_all_off
+from support.member_watch import Watch
 from support.tools import needs
-from support.waiting import PATIENCE_S
 
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
-from openssi_build.lab.small_members import SERVES, SmallMembers
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(0)]
-
-LEAVES = "failover: this node has left the root"
-TWICE = "THE LOCK WAS GIVEN TWICE"
 
 
 def cut_power(machine: Machine) -> None:
@@ -63,47 +59,6 @@ def mend(machine: Machine) -> None:
 LOSSES: tuple[Callable[[Machine], None], ...] = (cut_power, cut_link, stop_engine, slow_disk)
 
 
-class Watch:
-    """What the machines of ``members`` have said: who serves the root, and which files are on the disk."""
-
-    def __init__(self, members: SmallMembers) -> None:
-        self.members = members
-
-    @property
-    def servers(self) -> list[int]:
-        """The numbers of the running machines that serve the root, as they say."""
-        return [
-            number
-            for number, machine in self.members.lab.machines.items()
-            if machine.running and machine.text.rfind(SERVES) > machine.text.rfind(LEAVES)
-        ]
-
-    def until(self, condition: Callable[[], bool], event: str) -> None:
-        """Wait for ``condition``; meanwhile a machine that has ended is switched on again, and two must never serve the root."""
-        end = time.monotonic() + PATIENCE_S
-        while not condition():
-            assert len(self.servers) < 2, f"nodes {self.servers} serve the root at once"
-            for number, machine in list(self.members.lab.machines.items()):
-                if not machine.running:
-                    self.members.start(number)
-            assert time.monotonic() < end, f"{event}: not within {PATIENCE_S:g} s"
-            time.sleep(0.2)
-
-    def all_write(self) -> None:
-        """Wait until each machine has written a new file."""
-        known = {number: len(machine.text) for number, machine in self.members.lab.machines.items()}
-        for number in self.members.numbers:
-            self.until(
-                lambda n=number: "WRITTEN " in self.members.lab.machines[n].text[known.get(n, 0) :],  # type: ignore[misc]
-                f"a new file of node {number}",
-            )
-
-    @property
-    def logs(self) -> str:
-        """The consoles of all machines since the first start."""
-        return "".join(path.read_text(errors="replace") for path in self.members.lab.directory.glob("node*.log"))
-
-
 def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
     project: Project, root: Path, cache: Path, tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:
@@ -114,12 +69,10 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
         disk = small_members.make_root(project, session.path, tmp_path)
         members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
         watch = Watch(members)
-        for number in members.numbers:
-            members.start(number)
-        watch.all_write()
+        watch.wait_for_writers()
         for number in range(seed, seed + times):
             chance = random.Random(number)
-            server = next(iter(watch.servers))
+            server = find_server(lab)
             victim = chance.choice([server, server, server, 3 - server, 3])
             loss = chance.choice(LOSSES[: 4 if victim != 3 else 3])
             time.sleep(chance.uniform(0, 5))
@@ -127,16 +80,10 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
             machine = lab.machines[victim]
             loss(machine)
             # Long enough for a takeover, or not.
-            again = time.monotonic() + chance.uniform(1, 60)
-            watch.until(lambda: time.monotonic() > again, "time")  # noqa: B023 - called in this turn
+            watch.pass_time(chance.uniform(1, 60))
             with contextlib.suppress(Error):  # it has ended
                 mend(lab.machines[victim])
-            watch.until(lambda: len(watch.servers) == 1, "a server of the root")
-            watch.all_write()
-        lab.machines[watch.servers[0]].send("off\n")
-        for machine in lab.machines.values():
-            machine.wait_end(PATIENCE_S)
-        written = set(re.findall(r"WRITTEN (\d-\d+)\.", watch.logs))
+            watch.wait_for_writers()
+        written = switch_all_off(lab)
         print(f"{times} losses, {len(written)} files written", flush=True)
-    assert TWICE not in watch.logs
     lost_server.check_root(disk, written)

@@ -10,6 +10,9 @@ from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
 from support.waiting import PATIENCE_S, eventually
 
+SETTLED = "] SETTLED"
+TWICE = "THE LOCK WAS GIVEN TWICE"
+
 
 def wait_for_writers(lab: Lab) -> None:
     """Wait until each machine has written a further file."""
@@ -25,10 +28,15 @@ def wait_for_more(machine: Machine, words: str, count: int) -> None:
     assert machine.running, machine.log
 
 
+def list_servers(lab: Lab) -> list[int]:
+    """Return the numbers of the running machines that serve the root, as they say."""
+    texts = {number: machine.text for number, machine in lab.machines.items() if machine.running}
+    return [number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root")]
+
+
 def find_server(lab: Lab) -> int:
     """Return the number of the one running machine that serves the root."""
-    texts = {number: machine.text for number, machine in lab.machines.items() if machine.running}
-    (server,) = (number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root"))
+    (server,) = list_servers(lab)
     return server
 
 
@@ -49,17 +57,30 @@ def expect_no_reset(lab: Lab, seconds: float) -> None:
 
 def wait_for_engine(machine: Machine, online: str) -> None:
     """Wait until the engine has the members ``online``, such as "node1 node2", and nothing left to do."""
-    count = machine.text.count("] SETTLED")
+    wait_for_more(machine, SETTLED, ask_engine(machine, online))
+
+
+def ask_engine(machine: Machine, online: str) -> int:
+    """Let ``machine`` print SETTLED when wait_for_engine() would return; return how often it has before."""
+    count = machine.text.count(SETTLED)
     ready = f"crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
     machine.send(f"""start /in-layer sh -c "until {ready}; do sleep 2; done"; echo '<5>SETTLED'\n""")
-    wait_for_more(machine, "] SETTLED", count)
+    return count
 
 
-def switch_all_off(lab: Lab) -> set[str]:
-    """Take the cluster down in order, and return the files that its machines have ever reported as written."""
+def read_consoles(lab: Lab) -> str:
+    """Return what all machines have printed since their first start."""
+    return "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
+
+
+def switch_all_off(lab: Lab, expired_locks: int = 0) -> set[str]:
+    """Take the cluster down in order, and return the files that its machines have ever reported as written.
+
+    Fail if a lock was given twice, but for ``expired_locks``, which both of their holders may have noticed.
+    """
     lab.machines[find_server(lab)].send("off\n")
     for machine in lab.machines.values():
         machine.wait_end(PATIENCE_S)
-    logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
-    assert "THE LOCK WAS GIVEN TWICE" not in logs
+    logs = read_consoles(lab)
+    assert logs.count(TWICE) <= 2 * expired_locks
     return set(re.findall(r"WRITTEN (\d-\d+)\.", logs))

@@ -128,7 +128,8 @@ def make_root(
 class SmallMembers:
     """The machines of ``lab``: they boot ``image``, and those in ``disks`` have one with the root, by number, and the ``further`` one.
 
-    ``outside``: each has a second card, by which it reaches the host at 10.0.2.2.
+    ``outside``: each has a second card, by which it reaches the host at 10.0.2.2. ``netdev``: another interconnect than the
+    lab's switch, as qemu's option has it.
     """
 
     lab: Lab
@@ -138,6 +139,7 @@ class SmallMembers:
     numbers: Sequence[int]
     outside: bool
     further: Path | None = None
+    netdev: str = ""
 
     def start(self, number: int, word: str = "") -> Machine:
         """Switch the machine of node ``number`` on, with a further ``word`` for its boot image."""
@@ -148,7 +150,7 @@ class SmallMembers:
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
             "-append", f"console={console} quiet loglevel=6 panic=5 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
-            "-netdev", f"vde,id=inside,sock={self.lab.switch}",
+            "-netdev", (self.netdev or f"vde,sock={self.lab.switch}") + ",id=inside",
             "-device", f"virtio-net-pci,netdev=inside,mac={mac},romfile=",
         ]  # fmt: skip
         if disk := self.disks.get(number):

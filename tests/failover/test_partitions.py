@@ -1,0 +1,79 @@
+"""Each member is cut off, and each pair of members from each other, with each kind of fence: the other two go on, and no write is lost."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+from support import lost_server, package_chroot
+from support.faulty_switch import FaultySwitch, run_switch
+from support.management_board import PASSWORD, USER, started_board
+from support.member_consoles import TWICE, find_server, read_consoles, switch_all_off
+from support.member_watch import Watch
+from support.tools import needs
+
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi_build.lab import small_members
+from openssi_build.lab.machines import Lab
+from openssi_build.project import Project
+from openssi_build.upstream import chroot
+
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
+
+ROLES = ("server", "successor", "witness")
+PAIRS = list(itertools.combinations(ROLES, 2))
+SETTINGS = FailoverSettings(f"UUID={small_members.DISK}", (3,))
+MEETING_S = 20  # for an engine that has started to meet those that it reaches
+
+
+def play_partition(watch: Watch, switch: FaultySwitch, pairs: list[tuple[str, str]]) -> None:
+    """Cut ``pairs`` of roles from each other until a member was reset and has tried to join again."""
+    lab, before = watch.members.lab, watch.resets
+    server = find_server(lab)
+    numbers = dict(zip(ROLES, (server, 3 - server, 3), strict=True))
+    switch.cuts = [{numbers[role] for role in pair} for pair in pairs]
+    watch.until(lambda: watch.resets > before, f"a reset after {switch.cuts}")
+    watch.wait_for_writers(2)
+    watch.until(lambda: all("the engine runs" in machine.text for machine in lab.machines.values()), "all engines")
+    watch.pass_time(MEETING_S)
+    watch.wait_for_writers(2)
+    print(f"{pairs}: {watch.resets - before} resets, server {server}, then {find_server(lab)}", flush=True)
+    switch.cuts = ()
+    watch.wait_for_all()
+
+
+def start_boards(debian: chroot.Chroot, lab: Lab, stack: ExitStack) -> str:
+    """Give each machine a management board, which no partition touches, and return their list."""
+    lines = []
+    for node in small_members.NODES:
+        board = stack.enter_context(started_board(debian, f"node{node.number}"))
+        board.switch_off = partial(lambda number: lab.machines[number].kill(), node.number)
+        lines.append(f"{node.number} ipmi 10.0.2.2:{board.port} {USER} {PASSWORD}\n")
+    return "".join(lines)
+
+
+@pytest.mark.parametrize("fence", ["watchdog", "board"])
+def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, fence: str) -> None:
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    with ExitStack() as stack:
+        debian = stack.enter_context(chroot.Chroot(package_chroot.machine_base(project.root, project.cache)))
+        switch = stack.enter_context(run_switch())
+        lab = stack.enter_context(Lab(tmp_path, tmp_path, nice=-10))
+        boards = start_boards(debian, lab, stack) if fence == "board" else ""
+        disk = small_members.make_root(project, debian.path, tmp_path)
+        members = small_members.make_members(project, debian.path, SETTINGS, lab, {1: disk, 2: disk}, boards=boards)
+        watch = Watch(replace(members, netdev=switch.netdev))
+        watch.wait_for_all()
+        for role in ROLES:
+            play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
+        assert TWICE not in read_consoles(lab)
+        for pair in PAIRS:
+            play_partition(watch, switch, [pair])
+        # Here a node may be without its server for longer than its lease, and live on: README.hardmounts, Limits.
+        written = switch_all_off(lab, len(re.findall(r"NFS: \S+ lost 1 locks", read_consoles(lab))))
+    lost_server.check_root(disk, written)

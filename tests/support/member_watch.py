@@ -1,0 +1,57 @@
+"""Small members that start again whenever they are reset, and of which two must never serve the root at once."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from openssi_build.lab.small_members import SmallMembers
+from support.member_consoles import SETTLED, ask_engine, find_server, list_servers
+from support.waiting import eventually
+
+
+@dataclass
+class Watch:
+    """The machines of ``members``, and how many ``resets`` they have had."""
+
+    members: SmallMembers
+    resets: int = 0
+
+    def until(self, condition: Callable[[], bool], event: str) -> None:
+        """Wait for ``condition``; meanwhile each machine that is off is switched on."""
+        lab = self.members.lab
+
+        def look() -> bool:
+            servers = list_servers(lab)
+            assert len(servers) < 2, f"nodes {servers} serve the root at once"
+            for number in self.members.numbers:
+                if number not in lab.machines or not lab.machines[number].running:
+                    self.resets += number in lab.machines
+                    self.members.start(number)
+            return condition()
+
+        eventually(look, event, every=0.2)
+
+    def pass_time(self, seconds: float) -> None:
+        """Watch for so many ``seconds``."""
+        end = time.monotonic() + seconds
+        self.until(lambda: time.monotonic() > end, f"{seconds:g} s")
+
+    def wait_for_writers(self, count: int = 3) -> None:
+        """Wait until a node serves the root, and ``count`` machines have begun and finished a further file."""
+        lab = self.members.lab
+        before = {machine: machine.text.count("WRITTEN ") for machine in lab.machines.values()}
+
+        def count_writers() -> int:
+            return sum(machine.text.count("WRITTEN ") > before.get(machine, 0) + 1 for machine in lab.machines.values())
+
+        self.until(lambda: bool(list_servers(lab)) and count_writers() >= count, f"new files of {count} nodes")
+
+    def wait_for_all(self) -> None:
+        """Wait until all members write and take part: one that has not joined the engine is on the root, too."""
+        self.wait_for_writers()
+        server = self.members.lab.machines[find_server(self.members.lab)]
+        count = ask_engine(server, "node1 node2 node3")
+        self.until(lambda: server.text.count(SETTLED) > count, "three members")
+        self.wait_for_writers()
