@@ -1,9 +1,8 @@
-"""Each member is cut off, and each pair of members from each other, with each kind of fence: the other two go on, and no write is lost."""
+"""Each member is cut off, and each pair of members from each other, with watchdogs or boards: the other two go on, and no write is lost."""
 
 from __future__ import annotations
 
 import itertools
-import re
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -13,7 +12,7 @@ import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
-from support.member_consoles import TWICE, find_server, read_consoles, switch_all_off
+from support.member_consoles import find_server, switch_all_off
 from support.member_watch import Watch
 from support.tools import needs
 
@@ -71,9 +70,8 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         watch.wait_for_all()
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
-        assert TWICE not in read_consoles(lab)
         for pair in PAIRS:
             play_partition(watch, switch, [pair])
-        # Here a node may be without its server for longer than its lease, and live on: README.hardmounts, Limits.
-        written = switch_all_off(lab, len(re.findall(r"NFS: \S+ lost 1 locks", read_consoles(lab))))
+        # This fails if a node had the lock when it lost its server alone: README.hardmounts, Limits.
+        written = switch_all_off(lab)
     lost_server.check_root(disk, written)

@@ -11,7 +11,6 @@ from openssi_build.lab.small_members import SERVES
 from support.waiting import PATIENCE_S, eventually
 
 SETTLED = "] SETTLED"
-TWICE = "THE LOCK WAS GIVEN TWICE"
 
 
 def wait_for_writers(lab: Lab) -> None:
@@ -68,19 +67,11 @@ def ask_engine(machine: Machine, online: str) -> int:
     return count
 
 
-def read_consoles(lab: Lab) -> str:
-    """Return what all machines have printed since their first start."""
-    return "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
-
-
-def switch_all_off(lab: Lab, expired_locks: int = 0) -> set[str]:
-    """Take the cluster down in order, and return the files that its machines have ever reported as written.
-
-    Fail if a lock was given twice, but for ``expired_locks``, which both of their holders may have noticed.
-    """
+def switch_all_off(lab: Lab) -> set[str]:
+    """Take the cluster down in order, and return the files that its machines have ever reported as written."""
     lab.machines[find_server(lab)].send("off\n")
     for machine in lab.machines.values():
         machine.wait_end(PATIENCE_S)
-    logs = read_consoles(lab)
-    assert logs.count(TWICE) <= 2 * expired_locks
+    logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
+    assert "THE LOCK WAS GIVEN TWICE" not in logs
     return set(re.findall(r"WRITTEN (\d-\d+)\.", logs))
