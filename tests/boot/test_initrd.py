@@ -162,7 +162,7 @@ def test_a_card_with_its_driver_alone_comes_to_its_root_over_nfs(
     assert "rsize=32768" in message or "ssi.opts" not in entry
     node.wait("OWN one LISTED first" if number == "1" else "OWN two LISTED second", TIMEOUT)
     node.wait(rf"CLIENT ssi-node{number}\.\s[\s\S]*WROTE", TIMEOUT)
-    node.wait(r"MASKED for\s*LEFT BEHIND:\s*$", TIMEOUT)
+    node.wait(r"MASKED for\s*LEFT BEHIND: *\r*\n", TIMEOUT)
     assert node.wait_end(TIMEOUT) == 0
     assert server.do(f"cat /srv/written-by-{number}; rm /srv/written-by-{number}").strip() == "written"
     assert re.search(r"^stepping\s*:", server.do("cat /srv/cluster/node*/processor"), re.MULTILINE)

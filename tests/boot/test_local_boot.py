@@ -162,8 +162,7 @@ def starts(server: BootServer, disk: Path, firmware: Sequence[str], version: str
     words = [*firmware, *drive, "-device", "virtio-blk-pci,drive=disk,bootindex=0", *netdev_words()]
     argv = machine("node", *words, *card("virtio-net-pci", ROW.mac, "romfile="), memory_mib=1024, kind=kind)
     with server.machine("node", argv) as node:
-        # printed twice: a busy serial line may lose a letter
-        node.wait(rf"ommand line: BOOT_IMAGE=\S*/vmlinuz-{re.escape(version)} ", TIMEOUT)
+        node.wait(rf"Kernel command line: BOOT_IMAGE=\S*/vmlinuz-{re.escape(version)} ", TIMEOUT)
         node.wait(up(ROW), TIMEOUT)
         assert "DHCPACK" not in server.log.read_text()
         return node.text

@@ -9,44 +9,48 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import BinaryIO
 
 from openssi.core.qemu import Machine
 
 
 @contextmanager
-def guest_console(machine: Machine) -> Iterator[socket.socket]:
-    """Attach ``machine``, whose directory exists, to a console; yield the guest's side of it."""
-    with socket.socket(socket.AF_UNIX) as console, socket.socket(socket.AF_UNIX) as monitor:
-        for listening, path in ((console, machine.console_socket), (monitor, machine.monitor_socket)):
-            listening.bind(str(path))
-            listening.listen()
+def guest_console(machine: Machine) -> Iterator[tuple[BinaryIO, BinaryIO]]:
+    """Attach ``machine``, whose directory exists, to a console; yield the guest's input and output."""
+    os.mkfifo(machine.console_input)
+    with (
+        os.fdopen(os.open(machine.console_input, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as keys,
+        machine.log.open("ab", buffering=0) as screen,
+        socket.socket(socket.AF_UNIX) as monitor,
+    ):
+        os.set_blocking(keys.fileno(), True)
+        monitor.bind(str(machine.monitor_socket))
+        monitor.listen()
         machine.attach()
-        guest, _ = console.accept()
         try:
-            yield guest
+            yield keys, screen
         finally:
             machine.detach()
-            guest.close()
 
 
 @contextmanager
 def shell_console(machine: Machine) -> Iterator[None]:
     """Attach ``machine`` to a real terminal with a shell, whose prompt is that of root."""
     terminal, inside = pty.openpty()
-    with guest_console(machine) as guest:
+    with guest_console(machine) as (keys, screen):
         shell = subprocess.Popen(
             ["setsid", "--ctty", "sh"], stdin=inside, stdout=inside, stderr=inside, env={**os.environ, "PS1": "# "}
         )
         os.close(inside)
 
         def typed() -> None:
-            while text := guest.recv(4096):
+            while text := keys.read(4096):
                 os.write(terminal, text)
 
         def printed() -> None:
             try:
                 while text := os.read(terminal, 4096):
-                    guest.sendall(text)
+                    screen.write(text)
             except OSError:  # the shell has ended
                 pass
 

@@ -5,7 +5,6 @@ Not with the library qemu.qmp: mkinitrd --verify runs this on nodes, and Debian 
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import re
@@ -18,7 +17,7 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import BinaryIO, Self
 
 from openssi.core import run
 from openssi.core.errors import Error
@@ -29,7 +28,8 @@ from openssi.core.platforms import Architecture, host_architecture
 GUEST_ARGUMENTS = "no_timer_check"
 _PROBE_S = 10.0
 _PROBE_CPU_S = 2.0  # ten times what the firmware takes, on a busy machine too: it is processor time
-_START_S = 120.0  # for qemu to open its sockets, on a loaded machine too
+_START_S = 120.0  # for qemu to open its socket, on a loaded machine too
+_LOOK_S = 0.01  # between two looks at a console's log
 _SOCKET_PATH = 107  # unix(7)
 _COLOUR = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")  # ECMA-48 control sequences
 _KERNEL = r"\[ *\d+\.\d{6}\] [^\n]*\n"  # a message of the kernel: it comes whole, but within any line of a program
@@ -80,26 +80,6 @@ def qemu_command(
     ]  # fmt: skip
 
 
-def _console(console: str, monitor: str) -> list[str]:
-    """Return the qemu options for a serial console and a monitor on these character devices."""
-    return [
-        "-chardev",
-        console,
-        "-serial",
-        "chardev:console",
-        "-chardev",
-        monitor,
-        "-mon",
-        "chardev=monitor,mode=control",
-    ]
-
-
-def _connect(path: Path) -> socket.socket:
-    connection = socket.socket(socket.AF_UNIX)
-    connection.connect(str(path))
-    return connection
-
-
 def _is_listening(path: Path) -> bool:
     """Return True if a connection to the socket ``path`` is taken: it exists a moment before that."""
     sockets = (line.split() for line in Path("/proc/net/unix").read_text().splitlines())
@@ -110,8 +90,11 @@ class Machine:
     """A qemu process and its serial console.
 
     ``argv`` is the qemu command without the console. ``directory``, which is created, gets ``<name>.log`` with the output
-    of the console and ``<name>.err`` with that of qemu. A ``lasting`` machine survives this process: its console and
-    monitor are sockets in ``directory``; attach() connects to them, detach() disconnects.
+    of the console and ``<name>.err`` with that of qemu. A ``lasting`` machine survives this process: its console's input
+    and its monitor are in ``directory``; attach() connects to them, detach() disconnects.
+
+    qemu writes the log itself, and it is read from there. A socket holds under 300 of qemu's writes of one byte, and a kernel waits
+    10 ms for its serial line: a reader that is later than that would lose letters.
     """
 
     def __init__(
@@ -123,14 +106,14 @@ class Machine:
         self._errors = directory / f"{name}.err"
         self._argv = list(argv)
         self._process: run.Process | None = None
-        self._console: socket.socket | None = None
+        self._input: BinaryIO | None = None
+        self._output: BinaryIO | None = None
         self._monitor: socket.socket | None = None
         self._lasting = lasting
         self._started = False
         self._heard = bytearray()
-        self._known = 0  # how much of it _listen() has reported
         self._seen = 0  # where the next wait() starts
-        self._news = threading.Condition()
+        self._reading = threading.RLock()
 
     def __enter__(self) -> Self:
         self.start()
@@ -151,7 +134,7 @@ class Machine:
     @property
     def text(self) -> str:
         """The whole output of the console so far."""
-        self._listen(0)
+        self._listen()
         return self._heard.decode("utf-8", "replace")
 
     def start(self) -> None:
@@ -160,32 +143,33 @@ class Machine:
         if not self._started:
             self.log.write_bytes(b"")
         self._started = True
-        with self._news:
-            self._heard.clear()
-            self._known = self._seen = 0
+        self.detach()
+        self._heard.clear()
+        self._seen = 0
+        self._follow_log()
         if self._lasting:
             self._start_lasting()
             return
         # A socket's path is limited to 107 bytes; descriptors are not.
-        pairs = [socket.socketpair() for _ in range(2)]
-        fds = [theirs.fileno() for _, theirs in pairs]
-        words = [f"socket,id=console,fd={fds[0]}", f"socket,id=monitor,fd={fds[1]}"]
-        try:
-            argv = [*run.ENDING, *self._argv, *_console(*words)]
-            self._process = run.start_program(argv, log_to=self._errors, pass_fds=fds)
-        finally:
-            for _, theirs in pairs:
-                theirs.close()
-        (console, _), (self._monitor, _) = pairs
-        self._read_console(console)
+        self._monitor, theirs = socket.socketpair()
+        reading, writing = os.pipe()
+        self._input = os.fdopen(writing, "wb", buffering=0)
+        with theirs:
+            self._start_qemu(run.ENDING, reading, f"fd={theirs.fileno()}", [theirs.fileno()])
 
-    def _read_console(self, console: socket.socket) -> None:
-        self._console = console
-        threading.Thread(target=self._read, args=(console,), name=f"console of {self.name}", daemon=True).start()
+    def _start_qemu(self, before: Sequence[str], stdin: int, monitor: str, fds: Sequence[int] = ()) -> None:
+        """Start qemu behind the words ``before``, and close ``stdin``; ``monitor`` has the options of that socket."""
+        argv = [
+            *before, *self._argv,
+            "-chardev", "stdio,id=console", "-serial", "chardev:console",
+            "-chardev", f"socket,id=monitor,{monitor}", "-mon", "chardev=monitor,mode=control",
+        ]  # fmt: skip
+        with os.fdopen(stdin, "rb"), self.log.open("ab") as log:
+            self._process = run.start_program(argv, log_to=self._errors, pass_fds=fds, stdin=stdin, stdout=log.fileno())
 
     @property
-    def console_socket(self) -> Path:
-        """The socket of a lasting machine's console."""
+    def console_input(self) -> Path:
+        """The named pipe by which one types on a lasting machine's console."""
         return self.directory / f"{self.name}.console"
 
     @property
@@ -194,18 +178,17 @@ class Machine:
         return self.directory / f"{self.name}.monitor"
 
     def _start_lasting(self) -> None:
-        for path in (self.console_socket, self.monitor_socket):
-            if len(os.fsencode(path)) > _SOCKET_PATH:
-                raise Error(f"{path}: over {_SOCKET_PATH} bytes, too long for a socket", hint="use a shorter directory")
-            path.unlink(missing_ok=True)
-        words = [
-            f"socket,id=console,path={self.console_socket},server=on,wait=off,logfile={self.log},logappend=on",
-            f"socket,id=monitor,path={self.monitor_socket},server=on,wait=off",
-        ]
-        self._process = run.start_program([*self._argv, *_console(*words)], log_to=self._errors)
+        path = self.monitor_socket
+        if len(os.fsencode(path)) > _SOCKET_PATH:
+            raise Error(f"{path}: over {_SOCKET_PATH} bytes, too long for a socket", hint="use a shorter directory")
+        path.unlink(missing_ok=True)
+        self.console_input.unlink(missing_ok=True)
+        os.mkfifo(self.console_input, 0o600)
+        # for writing too, so that the input does not end when one who typed leaves
+        self._start_qemu([], os.open(self.console_input, os.O_RDWR), f"path={path},server=on,wait=off")
         end = time.monotonic() + _START_S
-        while not (_is_listening(self.console_socket) and _is_listening(self.monitor_socket)):
-            if self._process.poll() is not None or time.monotonic() > end:
+        while not _is_listening(path):
+            if not self.running or time.monotonic() > end:
                 raise Error(f"{self.name}: qemu did not start{self._tail()}")
             time.sleep(0.02)
         self.attach()
@@ -213,20 +196,23 @@ class Machine:
     def attach(self) -> None:
         """Connect to the console and monitor of a running lasting machine; raises Error if it does not run."""
         try:
-            console, self._monitor = _connect(self.console_socket), _connect(self.monitor_socket)
+            self._input = os.fdopen(os.open(self.console_input, os.O_WRONLY | os.O_NONBLOCK), "wb", buffering=0)
+            os.set_blocking(self._input.fileno(), True)
+            self._monitor = socket.socket(socket.AF_UNIX)
+            self._monitor.connect(str(self.monitor_socket))
+            self._follow_log()
         except OSError as problem:
+            self.detach()
             raise Error(f"{self.name}: no running machine ({problem.strerror})", hint="inv lab starts it") from None
-        self._read_console(console)
 
     def detach(self) -> None:
         """Disconnect from the console and the monitor; a lasting machine keeps running."""
-        console, monitor = self._console, self._monitor
-        self._console = self._monitor = None
-        if console is not None:
-            with contextlib.suppress(OSError):
-                console.shutdown(socket.SHUT_RDWR)  # its reader closes it
-        if monitor is not None:
-            monitor.close()
+        with self._reading:
+            self._listen()
+            for stream in (self._input, self._output, self._monitor):
+                if stream is not None:
+                    stream.close()
+            self._input = self._output = self._monitor = None
 
     def monitor(self, command: str, **arguments: object) -> object:
         """Execute a QMP ``command`` and return its result (QEMU QMP Reference Manual); raises Error if it fails."""
@@ -256,6 +242,8 @@ class Machine:
         bad = re.compile(fail.encode(), re.MULTILINE) if fail else None
         end = time.monotonic() + timeout
         while True:
+            was_running = self.running
+            size = self._listen()
             if match := expected.search(self._heard, self._seen):
                 self._seen = match.end()
                 text = match[0].decode("utf-8", "replace")
@@ -266,22 +254,21 @@ class Machine:
                 raise Error(
                     f"{self.name}: printed {hit[0].decode('utf-8', 'replace')!r} while waiting for {pattern!r}{self._tail()}"
                 )
-            seconds_left = end - time.monotonic()
-            if seconds_left <= 0:
-                raise Error(f"{self.name}: {pattern!r} not seen in {timeout:g} s{self._tail()}")
-            if not self._listen(min(seconds_left, 0.5)) and not self.running:
-                self._listen(0)
-                if expected.search(self._heard, self._seen):
-                    continue
+            if not was_running:
                 raise Error(f"{self.name}: qemu ended while waiting for {pattern!r}{self._tail()}")
+            if time.monotonic() >= end:
+                raise Error(f"{self.name}: {pattern!r} not seen in {timeout:g} s{self._tail()}")
+            time.sleep(_LOOK_S)
+            while self._listen() == size and self.running and time.monotonic() < end:
+                time.sleep(_LOOK_S)
 
     def send(self, text: str) -> None:
         """Type ``text`` on the console, slowly enough for a serial line without flow control."""
-        if self._console is None:
-            raise Error(f"{self.name}: not started")
+        if self._input is None or not self.running:
+            raise Error(f"{self.name}: not running{self._tail()}")
         data = text.encode()
         for at in range(0, len(data), 64):
-            self._console.sendall(data[at : at + 64])
+            self._input.write(data[at : at + 64])
             if len(data) > 64:
                 time.sleep(0.05)
 
@@ -309,9 +296,9 @@ class Machine:
 
     @property
     def running(self) -> bool:
-        """True while qemu runs; for a machine that was attached to, while its console is connected."""
+        """True while qemu runs; for a machine that was attached to, until it is detached."""
         if self._process is None:
-            return self._console is not None
+            return self._input is not None
         return self._process.poll() is None
 
     def wait_end(self, timeout: float) -> int:
@@ -320,7 +307,7 @@ class Machine:
             raise Error(f"{self.name}: not started")
         end = time.monotonic() + timeout
         while self.running:
-            self._listen(0.2)
+            time.sleep(_LOOK_S)
             if time.monotonic() > end:
                 raise Error(f"{self.name}: still running after {timeout:g} s{self._tail()}")
         return self._process.returncode
@@ -335,40 +322,23 @@ class Machine:
         if self._process is not None and self._process.poll() is None:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
-        self._listen(0)
         self.detach()
 
-    def _listen(self, timeout: float) -> bool:
-        """Wait for more output, at most ``timeout`` seconds; return True if there was any."""
-        with self._news:
-            old_size = len(self._heard)
-            if timeout and old_size <= self._known:
-                self._news.wait_for(lambda: len(self._heard) > old_size or self._console is None, timeout)
-            self._known, old_size = len(self._heard), self._known
-            return self._known > old_size
+    def _follow_log(self) -> None:
+        """Hear what is added to the log from now on, unless it is followed already."""
+        if self._output is None:
+            self._output = self.log.open("rb", buffering=0)
+            self._output.seek(0, os.SEEK_END)
 
-    def _read(self, console: socket.socket) -> None:
-        """Read the output of the console until it ends: a guest blocks when nobody reads its serial line."""
-        while True:
-            try:
-                output = console.recv(65536)
-            except OSError:
-                output = b""
-            # First, so that the log has what wait() has seen. That of a lasting machine is written by qemu.
-            if output and not self._lasting:
-                with self.log.open("ab") as stream:
-                    stream.write(output)
-            with self._news:
-                self._heard += output
-                if not output:
-                    if self._console is console:
-                        self._console = None
-                    console.close()
-                    self._news.notify_all()
-                    return
-                self._news.notify_all()
+    def _listen(self) -> int:
+        """Read what is new in the log; return the number of bytes heard so far."""
+        with self._reading:
+            if self._output is not None:
+                self._heard += self._output.read()
+            return len(self._heard)
 
     def _tail(self) -> str:
+        self._listen()
         lines = self._heard.decode("utf-8", "replace").replace("\r", "").splitlines()[-15:]
         own = self._errors.read_text(errors="replace").strip() if self._errors.exists() else ""
         return "\n".join(["", f"--- {self.log}", *lines, *([f"--- qemu: {own}"] if own else [])])

@@ -157,16 +157,17 @@ def start_program(
     log_to: Path | None = None,
     pass_fds: Sequence[int] = (),
     stdin: int | None = None,
+    stdout: int | None = None,
 ) -> subprocess.Popen[bytes]:
     """Start ``argv`` in a session of its own and return the process; the caller ends it with stop_program().
 
-    Both output streams go to the file ``log_to``, which is truncated, or to /dev/null; stdin is the descriptor ``stdin`` or
-    /dev/null.
+    Both output streams go to the file ``log_to``, which is truncated, or to /dev/null, and stdin is /dev/null, unless
+    ``stdin`` or ``stdout`` is a descriptor.
     """
     stream: IO[bytes] | int = log_to.open("wb") if log_to else subprocess.DEVNULL
     try:
         return _start(
-            argv, cwd=cwd, env=env, stdout=stream, stderr=subprocess.STDOUT, pass_fds=pass_fds,
+            argv, cwd=cwd, env=env, stdout=stream if stdout is None else stdout, stderr=stream, pass_fds=pass_fds,
             stdin=subprocess.DEVNULL if stdin is None else stdin,
         )  # fmt: skip
     finally:

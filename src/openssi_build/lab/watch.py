@@ -8,7 +8,7 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.core import files, run
+from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
 from openssi_build.lab import processes, transcript
@@ -111,14 +111,14 @@ def _known(where: Path, number: int) -> RunningMachine:
 def open_console(root: Path, number: int) -> int:
     """Join our terminal to the console of a machine until Ctrl-]; return the exit status."""
     where = trial_directory(root)
-    _known(where, number)
+    entry = _known(where, number)
     if number not in processes.list_running_machines(where):
         raise Error(f"node {number}: it is switched off", hint=f"inv lab-power {number} switches it on")
-    path = Machine(f"node{number}", [], where, lasting=True).console_socket
-    # qemu serves one client of a socket at a time: a second would wait silently.
-    with files.lock_file(where / f"node{number}.lock", timeout=0):
-        print(f"Console of node {number}; Ctrl-] leaves it, Return shows the prompt.")  # noqa: T201 - for a terminal
-        return run.run_interactive(["socat", "-,raw,echo=0,escape=0x1d", f"UNIX-CONNECT:{path}"])
+    machine = Machine(f"node{number}", [], where, lasting=True)
+    follow = f"tail --follow --pid={entry.pid} --bytes=+{machine.log.stat().st_size + 1} {machine.log.name}"
+    console = f"EXEC:{follow}!!OPEN:{machine.console_input.name}"
+    print(f"Console of node {number}; Ctrl-] leaves it, Return shows the prompt.")  # noqa: T201 - for a terminal
+    return run.run_interactive(["socat", "-,raw,echo=0,escape=0x1d", console], cwd=where)
 
 
 def switch_power(root: Path, number: int) -> str:

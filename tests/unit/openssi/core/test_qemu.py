@@ -26,19 +26,19 @@ from openssi.core.qemu import Machine, qemu_command
 )
 def test_output_is_what_the_command_has_printed(printed: bytes, output: str, tmp_path: Path) -> None:
     machine = Machine("one", [], tmp_path)
-    with guest_console(machine) as guest:
+    with guest_console(machine) as (keys, screen):
 
         def shell() -> None:
             line = b""
             while not line.endswith(b"\n"):
-                line += guest.recv(4096)
+                line += keys.read(4096)
             echo = line.replace(b"\n", b"\r\n")
             mark = re.search(rb"echo (R)''(\d+)=", line)
             assert mark
             # Terminal and shell both echo the line.
             text = printed.replace(b"MARK", mark[1] + mark[2])
             text = text.replace(b"MA", mark[1] + mark[2][:5]).replace(b"RK", mark[2][5:])
-            guest.sendall(echo + b"~ # " + echo + text)
+            screen.write(echo + b"~ # " + echo + text)
 
         answering = threading.Thread(target=shell)
         answering.start()
