@@ -3,7 +3,8 @@
  * A program that is named in /cluster/etc/loadlevellist, and all that it starts, asks the daemon of this node where the next
  * program should run; for another node /usr/bin/onnode is executed in its place. If anything is wrong, the program runs here.
  * Calls come from children of vfork(), which share their parent's memory, from signal handlers and from threads with small stacks:
- * so there is no malloc(), no stream, and no write but to the stack, and little of that. See README.loadlevel. */
+ * so there is no malloc(), no stream, and no write but to the stack, and little of that. In a child of fork() each function of the
+ * C library costs page faults: a program that stays gets by without any. See README.loadlevel. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -15,7 +16,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/auxv.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -26,6 +26,7 @@
 
 #define PROGRAMS "/run/openssi-loadlevel/programs"
 #define SOCKET "/run/openssi-loadlevel/socket"
+#define TOKENS "/run/openssi-loadlevel/tokens"
 #define ONNODE "/usr/bin/onnode"
 #define MARK "OPENSSI_LOADLEVEL=" /* in the environment of all that a listed program starts */
 #define WORDS 1000                /* of the longest command that is moved */
@@ -35,85 +36,133 @@ typedef char *const *list;
 typedef int searcher(const char *, list, list);
 typedef int spawner(pid_t *, const char *, const posix_spawn_file_actions_t *, const posix_spawnattr_t *, list, list);
 
+/* KERNEL(name, up to three arguments) is a system call; it returns minus the number of an error. */
+#define KERNEL(...) WITH_THREE(__VA_ARGS__, 0, 0, 0)
+#define WITH_THREE(name, a, b, c, ...) call_kernel(SYS_##name, (long)(a), (long)(b), (long)(c))
+static long call_kernel(long number, long a, long b, long c) {
+#if defined __x86_64__ && defined __LP64__
+    register long d __asm__("r10") = 0, e __asm__("r8") = 0;
+    __asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(d), "r"(e) : "rcx", "r11", "memory");
+    return number;
+#else
+    long result = syscall(number, a, b, c, 0L, 0L);
+    return result < 0 ? -errno : result;
+#endif
+}
+
 static size_t count(list words) {
     size_t number = 0;
     while (words && words[number]) number++;
     return number;
 }
 
-static const char *last_part(const char *path) {
-    const char *slash = strrchr(path, '/');
-    return slash ? slash + 1 : path;
+static char *last_part(const char *path) {
+    for (const char *at = path; *at; at++)
+        if (*at == '/') path = at + 1;
+    return (char *)path;
 }
 
-/* True if ``programs`` has a line of ``sign`` and ``name``: + levels what it starts, - always runs here. */
-static int listed(const char *programs, char sign, const char *name) {
-    size_t length = strlen(name);
-    for (const char *at = programs; length && (at = strstr(at, name)); at++)
-        if (at - programs >= 2 && at[-1] == sign && at[-2] == '\n' && at[length] == '\n') return 1;
-    return 0;
+/* Return what follows ``prefix`` in ``text``; null if it starts otherwise. */
+static const char *after(const char *text, const char *prefix) {
+    while (*prefix)
+        if (*text++ != *prefix++) return 0;
+    return text;
 }
 
-/* As listed(), for the open file ``table``. It is read in small parts that overlap: to map it takes longer. */
-static int listed_in_file(int table, char sign, const char *name) {
-    char part[2 * NAME_MAX + 2];
-    size_t overlap = strlen(name) + 2;
-    for (off_t at = 0; overlap <= NAME_MAX + 2; at += sizeof part - 1 - overlap) {
-        ssize_t length = pread(table, part, sizeof part - 1, at);
-        part[length > 0 ? length : 0] = 0;
-        if (listed(part, sign, name)) return 1;
-        if (length < (ssize_t)sizeof part - 1) break;
+static int equal(const char *one, const char *other) { return (one = after(one, other)) && !*one; }
+
+/* Return the value of the variable ``name``, which ends with "="; null if there is none. */
+static const char *find_variable(list env, const char *name) {
+    const char *value = 0;
+    while (!value && env && *env) value = after(*env++, name);
+    return value;
+}
+
+/* True if ``word`` names ``directory`` or a file below it: /tmp, /tmp/x, -I/tmp/x, --file=/tmp/x, @/dev/fd/3. */
+static int names_directory(const char *word, const char *directory) {
+    for (const char *at = word, *rest; *at; at++) {
+        if (*at != '/' || !(rest = after(at, directory)) || equal(at, "/dev/null")) continue;
+        int starts = at == word || at[-1] == '=' || at[-1] == '@' || at[-1] == ',' || at[-1] == ':' || (*word == '-' && at == word + 2);
+        if (starts && (!*rest || *rest == '/' || *rest == ',' || *rest == ':')) return 1;
     }
     return 0;
 }
 
-/* True if a word names a file below one of the directories that each node has for itself, which are lines of ``programs`` after @:
- * /tmp, /tmp/x, -I/tmp/x, --file=/tmp/x, @/dev/fd/3. */
-static int names_own_file(const char *word, const char *programs) {
-    for (const char *at = strchr(word, '/'); at; at = strchr(at + 1, '/')) {
-        if (at != word && !strchr("=@,:", at[-1]) && !(word[0] == '-' && at == word + 2)) continue;
-        for (const char *own = strstr(programs, "\n@"); own; own = strstr(own + 1, "\n@")) {
-            size_t length = strchrnul(own + 2, '\n') - (own + 2);
-            /* strchr() finds the end of the word, too */
-            if (!strncmp(at, own + 2, length) && strchr("/,:", at[length]) && strcmp(at, "/dev/null")) return 1;
+/* The first letters of the lines of PROGRAMS, in their order. */
+enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=' };
+
+/* True if the open file ``table`` has a line of ``sign`` for one of ``words``; several words only for OWN_DIRECTORY.
+ * It is read in parts, each from a line's end to a line's end: to map it takes longer. */
+static __attribute__((noinline)) int listed(int table, char sign, list words) {
+    char part[1280];
+    const char start[2] = {sign, sign == OWN_DIRECTORY ? '/' : **words};
+    for (long at = 0, last; *words; at += last) {
+        long length = KERNEL(lseek, table, at, SEEK_SET) < 0 ? 0 : KERNEL(read, table, part, sizeof part);
+        for (last = length - 2; last > 0 && part[last] != '\n';) last--;
+        if (length < (long)sizeof part) last = length - 1;
+        for (long i = 1; i < last; i++) {
+            if (__builtin_memcmp(part + i, start, 2) || part[i - 1] != '\n') continue;
+            const char *name = part + i + 1;
+            while (i < last && part[i] != '\n') i++;
+            part[i] = 0;
+            for (list word = words; *word; word++)
+                if (sign == OWN_DIRECTORY ? names_directory(*word, name) : equal(*word, name)) return 1;
+            part[i] = '\n';
         }
+        if (length < (long)sizeof part || !last) break;
+        if (part[last + 1] == STAYS && (sign == LEVELS || sign == OWN_DIRECTORY)) break;
     }
     return 0;
+}
+#define WORD(word) ((char *[]){(char *)(word), 0})
+
+/* Write ``name`` in the first of ``directories``, as PATH has them, to ``path``, or "" if that is empty or too long.
+ * Returns the other directories; null after the last. */
+static const char *join_path(const char *directories, const char *name, char *path, size_t size) {
+    size_t length = 0;
+    for (; *directories && *directories != ':'; directories++)
+        if (length < size) path[length++] = *directories;
+    if (length && length < size) path[length++] = '/';
+    while (length && length < size && *name) path[length++] = *name++;
+    path[length < size ? length : 0] = 0;
+    return *directories ? directories + 1 : 0;
 }
 
 /* Write the file that PATH has for ``name`` to ``path``; false if there is none. */
 static int find_program(const char *name, list env, char *path, size_t size) {
-    while (env && *env && strncmp(*env, "PATH=", 5)) env++;
-    for (const char *at = env && *env ? *env + 5 : 0, *end; at; at = *end ? end + 1 : 0) {
-        end = strchrnul(at, ':');
-        size_t length = end - at;
-        if (!length || length + strlen(name) + 2 > size) continue;
-        memcpy(path, at, length);
-        path[length] = '/';
-        strcpy(path + length + 1, name);
+    for (const char *rest = find_variable(env, "PATH="); rest;) {
+        rest = join_path(rest, name, path, size);
         if (!access(path, X_OK)) return 1;
     }
     return 0;
 }
 
-/* True if the command would do on another node what it does here. */
-static int can_move(const char *path, list argv, const char *programs) {
-    char directory[1024];
-    struct stat file;
+/* True if the command is bound to this node, by what is seen without a look at any other file than ``table``. */
+static int must_stay(const char *file, list argv, list env, int table) {
+    /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
+    for (; env && *env; env++)
+        if (after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") || after(*env, "DPKG_FRONTEND_LOCKED=")) return 1;
     size_t number = count(argv);
-    if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) || prctl(PR_GET_SECCOMP)) return 0; /* its confinement would not go with it */
-    if (!number || number > WORDS || strcmp(last_part(argv[0]), last_part(path))) return 0;
+    if (!number || number > WORDS || !equal(last_part(argv[0]), last_part(file))) return 1;
+    if (listed(table, STAYS, WORD(last_part(file))) || listed(table, OWN_DIRECTORY, argv + 1)) return 1;
+    /* its confinement would not go with it */
+    return KERNEL(prctl, PR_GET_NO_NEW_PRIVS) || KERNEL(prctl, PR_GET_SECCOMP);
+}
+
+/* True if a command that has passed must_stay() would do on another node what it does here. */
+static int can_move(const char *path, list argv, int table) {
+    char directory[1024], network[64] = "";
+    struct stat file;
+    /* from another network namespace the daemon's answer would not come back */
+    if (readlink("/proc/self/ns/net", network, sizeof network - 1) <= 0 || !listed(table, NETWORK, WORD(network))) return 0;
     if (strstr(path, "/sbin/") || strstr(path, "/lib/apt/")) return 0; /* apt's helpers share its locks and its cache */
-    if (names_own_file(path, programs)) return 0;
-    for (size_t i = 1; i < number; i++)
-        if (names_own_file(argv[i], programs)) return 0;
-    if (!getcwd(directory, sizeof directory) || names_own_file(directory, programs)) return 0;
+    if (!getcwd(directory, sizeof directory) || listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0})) return 0;
     if (stat(path, &file) || !S_ISREG(file.st_mode) || file.st_mode & (S_ISUID | S_ISGID) || access(path, X_OK)) return 0;
     for (int fd = 3; fd < 10; fd++) { /* onnode passes on the first three, and finds the rare higher ones itself */
         int flags = fcntl(fd, F_GETFD);
         if (flags >= 0 && !(flags & FD_CLOEXEC)) return 0;
     }
-    for (size_t i = 1; i < number; i++) /* both ends of a pipe, or of a socket, must be on one node */
+    for (size_t i = 1; argv[i]; i++) /* both ends of a pipe, or of a socket, must be on one node */
         if (*argv[i] != '-' && !stat(argv[i], &file) && (S_ISFIFO(file.st_mode) || S_ISSOCK(file.st_mode))) return 0;
     return 1;
 }
@@ -165,66 +214,65 @@ static int send_message(struct message *message) {
     return length > 0 && message->node[0] != '0';
 }
 
+/* Put a token back into the open pipe ``tokens``, with the number of the process that has used it, and close the pipe. */
+static void return_token(int tokens, int user) {
+    KERNEL(write, tokens, &user, sizeof user);
+    KERNEL(close, tokens);
+}
+
+/* Take a token, the daemon's answer "here" in advance (see stay_tokens.py); return the open pipe, or -1 if none is free. */
+static int take_token(void) {
+    int user, tokens = KERNEL(openat, AT_FDCWD, TOKENS, O_RDWR | O_NONBLOCK | O_CLOEXEC);
+    if (tokens < 0) return -1;
+    if (KERNEL(read, tokens, &user, sizeof user) != sizeof user)
+        KERNEL(close, tokens);
+    else if (user > 0 && KERNEL(getpgid, user) >= 0) /* it still runs */
+        return_token(tokens, user);
+    else
+        return tokens;
+    return -1;
+}
+
 enum { UNLEVELLED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
-    char path[1024], network[64] = "";
+    char path[1024];
     if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
     while (env && *env)
         if (has_odd_name(*env++)) return HERE;
-    /* The file is replaced, never changed, and ends within a page, of which the rest is null. */
-    off_t size = lseek(table, 0, SEEK_END);
-    char *programs = size > 0 ? mmap(0, size, PROT_READ, MAP_PRIVATE, table, 0) : MAP_FAILED;
-    if (programs == MAP_FAILED) return HERE;
-    /* from another network namespace the daemon's answer would not come back */
-    int movable = readlink("/proc/self/ns/net", network, sizeof network - 1) > 0 && listed(programs, '=', network) &&
-                  strchr(file, '/') && can_move(file, argv, programs);
-    munmap(programs, size);
-    if (!movable || !send_message(message)) return HERE;
+    if (!strchr(file, '/') || !can_move(file, argv, table) || !send_message(message)) return HERE;
     if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
     strcpy(message->node, "0");
     if (message->pid == ASK_EXEC) send_message(&(struct message){getpid(), "0"});
     return HERE;
 }
 
-/* Decide where ``file`` runs, which is searched in PATH with ``search``. For THERE ``message`` has the node. */
-static int choose_place(const char *file, int search, list argv, list env, struct message *message) {
-    const char *mark = 0, *stays = 0, *self = program_invocation_short_name;
-    int saved = errno, fd = open(PROGRAMS, O_RDONLY | O_CLOEXEC), place = HERE;
-    if (fd < 0) {
-        errno = saved;
-        return UNLEVELLED;
-    }
-    for (list at = env; at && *at; at++) {
-        if (!mark && !strncmp(*at, MARK, strlen(MARK))) mark = *at + strlen(MARK);
-        /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
-        if (!strncmp(*at, "FAKEROOTKEY=", 12) || !strncmp(*at, "DPKG_MAINTSCRIPT_NAME=", 22) ||
-            !strncmp(*at, "DPKG_FRONTEND_LOCKED=", 21))
-            stays = *at;
-    }
-    if (getauxval(AT_SECURE)) {
-        place = UNLEVELLED;
-    } else if (!mark && !listed_in_file(fd, '+', self + (*self == '-'))) {
+/* Decide where ``file`` runs, which is searched in PATH with ``search``. For THERE ``message`` has the node.
+ * If ``tokens`` is set to a descriptor, the caller returns a token to it. */
+static int choose_place(const char *file, int search, list argv, list env, struct message *message, int *tokens) {
+    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC), place = HERE;
+    if (table < 0) return UNLEVELLED;
+    const char *mark = find_variable(env, MARK), *self = program_invocation_short_name;
+    if (!mark && !listed(table, LEVELS, WORD(self + (*self == '-')))) {
         /* A listed program has the mark from the beginning: the C library's system() and popen() pass these functions by. */
-        place = listed_in_file(fd, '+', last_part(file)) ? HERE : UNLEVELLED;
-    } else if (mark && (!strcmp(mark, "guest") || !strcmp(mark, "here"))) { /* onnode's marks on what it starts for another node, or this one */
+        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNLEVELLED;
+    } else if (mark && (equal(mark, "guest") || equal(mark, "here"))) { /* onnode's marks on what it starts for another node, or this one */
         struct message arrival = {getpid(), "0"};
         if (*mark == 'g') strcpy(arrival.node, mark);
-        if (message->pid == ASK_EXEC) send_message(&arrival);
-    } else if (!stays && !listed_in_file(fd, '-', last_part(file))) {
-        place = ask_place(file, search, argv, env, fd, message);
+        if (message->pid == ASK_EXEC && !getauxval(AT_SECURE)) send_message(&arrival);
+    } else if (!must_stay(file, argv, env, table) && (*tokens = take_token()) < 0 && !getauxval(AT_SECURE)) {
+        place = ask_place(file, search, argv, env, table, message);
     }
-    close(fd);
-    errno = saved;
-    return place;
+    KERNEL(close, table);
+    return place && !mark && getauxval(AT_SECURE) ? UNLEVELLED : place; /* a setuid program passes on no more than it has got */
 }
 
 /* Copy the environment to ``marked``, which has room for two more, with the mark. */
 static list set_mark(list env, char **marked) {
     char **end = marked;
     for (; env && *env; env++)
-        if (strncmp(*env, MARK, strlen(MARK))) *end++ = *env;
+        if (!after(*env, MARK)) *end++ = *env;
     end[0] = (char *)MARK "1";
     end[1] = 0;
     return marked;
@@ -249,16 +297,31 @@ struct opened {
     int flags;
 };
 
+/* As execvpe(), which takes long to find: it is left all but the usual case. */
+static __attribute__((noinline)) int execute_from_path(const char *file, list argv, list env) {
+    char path[256];
+    int is_name = last_part(file) == file;
+    if (!is_name) KERNEL(execve, file, argv, env);
+    for (const char *rest = is_name ? find_variable(environ, "PATH=") : 0; rest;) {
+        rest = join_path(rest, file, path, sizeof path);
+        if (!*path || KERNEL(execve, path, argv, env) != -ENOENT) break;
+    }
+    return ((searcher *)dlsym(RTLD_NEXT, "execvpe"))(file, argv, env);
+}
+
 static int execute(const char *file, int search, const struct opened *opened, list argv, list env) {
     struct message message = {ASK_EXEC, ""};
-    int place = choose_place(file, search, argv, env, &message);
+    int tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens);
+    if (tokens >= 0) return_token(tokens, KERNEL(getpid));
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
     if (place) env = set_mark(env, marked);
     /* returns if there is no onnode */
-    if (place == THERE) syscall(SYS_execve, ONNODE, set_command(file, argv, env, message.node, there), env);
+    if (place == THERE) KERNEL(execve, ONNODE, set_command(file, argv, env, message.node, there), env);
     if (opened) return (int)syscall(SYS_execveat, opened->directory, opened->path, argv, env, opened->flags);
-    if (search) return ((searcher *)dlsym(RTLD_NEXT, "execvpe"))(file, argv, env);
-    return (int)syscall(SYS_execve, file, argv, env);
+    if (search) return execute_from_path(file, argv, env);
+    int error = -KERNEL(execve, file, argv, env);
+    errno = error;
+    return -1;
 }
 
 PUBLIC int execve(const char *path, list argv, list env) { return execute(path, 0, 0, argv, env); }
@@ -312,13 +375,17 @@ static int spawn(int search, pid_t *pid, const char *file, const posix_spawn_fil
                  const posix_spawnattr_t *attributes, list argv, list env) {
     struct message message = {ASK_SPAWN, ""};
     pid_t own;
-    int place = choose_place(file, search, argv, env, &message), failed = 1;
-    spawner *next = dlsym(RTLD_NEXT, search ? "posix_spawnp" : "posix_spawn");
+    int saved = errno, tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens), failed = 1;
+    errno = saved;
+    static spawner *_Atomic found[2]; /* the one write beside the stack: whoever does it writes the same */
+    if (!found[search]) found[search] = dlsym(RTLD_NEXT, search ? "posix_spawnp" : "posix_spawn");
+    spawner *next = found[search];
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
     pid = pid ? pid : &own;
     if (place) env = set_mark(env, marked);
     if (place == THERE) failed = next(pid, ONNODE, actions, attributes, set_command(file, argv, env, message.node, there), env);
     if (failed) failed = next(pid, file, actions, attributes, argv, env);
+    if (tokens >= 0) return_token(tokens, failed ? 0 : *pid);
     if (place && !failed && *message.node) {
         message.pid = *pid;
         send_message(&message);

@@ -51,3 +51,30 @@ def test_a_program_that_is_not_levelled_needs_no_larger_stack(library: Path, tmp
     table = 'mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && printf "\\n+bash-ll\\n" >/run/openssi-loadlevel/programs'
     script = f'{table} && LD_PRELOAD="$0" exec "$1"'
     assert _run_beside_others("sh", "-c", script, library, program) == b"reported\n"
+
+
+def test_programs_that_stay_do_not_ask_and_count_in_a_burst_all_the_same(library: Path) -> None:
+    program = [sys.executable, str(_PROGRAMS / "burst_of_jobs.py")]
+    rows = [
+        line.split() for line in _run_beside_others("env", f"PYTHONPATH={ROOT}/src", *program, library).splitlines()
+    ]
+    assert [row[:2] for row in rows] == [[b"fork", b"unasked"], [b"spawn", b"unasked"]]
+    assert all(abs(int(count) - 16) <= 2 for row in rows for count in row[2:]), rows
+
+
+def test_a_program_is_found_as_the_c_library_finds_it(library: Path, tmp_path: Path) -> None:
+    long = f"{'x' * 200}/{'y' * 51}"  # with "/job" a byte too long for the library
+    scripts = dict.fromkeys((".", "good", long, long[:-1], "forbidden"), "#!/bin/sh") | {
+        "bare": "",
+        "broken": "#!/none",
+    }
+    for directory, line in scripts.items():
+        (tmp_path / directory).mkdir(parents=True, exist_ok=True)
+        (tmp_path / directory / "job").write_text(f"{line}\necho {directory}\n")
+        (tmp_path / directory / "job").chmod(0o644 if directory == "forbidden" else 0o755)
+    firsts = [*scripts, "", "none", "job"]
+    commands = [[f"PATH={first}{rest}", "job"] for first in firsts for rest in ("", ":", ":good")]
+    commands += [*([f"{first}/job"] for first in firsts), ["-u", "PATH", "true"], [""], ["z" * 300]]
+    for words in commands:
+        argv = ["env", "-C", str(tmp_path), *words]
+        assert run.run_status(argv, env={"LD_PRELOAD": str(library)}) == run.run_status(argv), words

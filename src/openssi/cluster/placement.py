@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -26,8 +27,8 @@ STAY = "usr/lib/openssi/loadlevel/stay"  # programs of Debian that are never pla
 _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - only compared
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
 _MOUNT_BYTES = {2: 1024, 1: 4096}  # of the table, for the mounts below one directory, by its depth
-_PAGE = 4096
-_LARGEST = 4 * _PAGE - 1  # bytes of the table: the library searches it at each exec
+_LONGEST_LINE = 1024  # bytes; the library reads little more at a time
+_LARGEST = 16383  # bytes of the table: the library searches it at each exec
 
 
 @dataclass(frozen=True)
@@ -98,8 +99,8 @@ def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
         raise Error(
             f"/{LIST}: {size} bytes with the programs that stay and this node's mount points: expected at most {_LARGEST}"
         )
-    if size % _PAGE == 0:
-        text += "\n"  # the library finds the end by the null bytes with which the kernel fills the last page
+    if levelled and (long := next((line for line in lines if len(os.fsencode(line)) > _LONGEST_LINE), "")):
+        raise Error(f"{long[1:40]}...: name of a program or mount point: expected under {_LONGEST_LINE} bytes")
     return text if levelled else ""
 
 
@@ -140,11 +141,21 @@ def choose_node(own: int, loads: Mapping[int, Load], jobs: Mapping[int, int], re
     """
     if own not in loads or loads[own].pressure is None:
         return own
-
-    def burden(load: Load) -> tuple[float, bool, float, int]:
-        running = jobs.get(load.number, 0)
-        waiting = max(0, running + 1 - load.cpus) / load.cpus
-        return round(waiting + (load.pressure or 0.0), 1), load.number != own, running / load.cpus, load.number
-
     able = [load for load in loads.values() if load.pressure is not None and load.number not in refuse]
-    return min([loads[own], *able], key=burden).number
+    return min([loads[own], *able], key=lambda load: _burden(load, jobs.get(load.number, 0), own)).number
+
+
+def count_staying(
+    own: int, loads: Mapping[int, Load], jobs: Mapping[int, int], refuse: tuple[int, ...], most: int
+) -> int:
+    """Return for how many further programs, up to ``most``, choose_node() would return ``own`` while no job ends."""
+
+    def leaves(more: int) -> bool:
+        return choose_node(own, loads, {**jobs, own: jobs.get(own, 0) + more}, refuse) != own
+
+    return 0 if leaves(0) else bisect_left(range(most), True, key=leaves)
+
+
+def _burden(load: Load, running: int, own: int) -> tuple[float, bool, float, int]:
+    waiting = max(0, running + 1 - load.cpus) / load.cpus
+    return round(waiting + (load.pressure or 0.0), 1), load.number != own, running / load.cpus, load.number

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from openssi.cluster import guest_groups, load_figures, membership, placement
+from openssi.cluster.stay_tokens import MOST_TOKENS, StayTokens
 from openssi.core import files
 from openssi.core.errors import Error
 
@@ -51,6 +52,7 @@ class Placer:
         self.written = -1  # when the loads were, in nanoseconds
         self.due = 0.0
         self.complaint = ""
+        self.tokens = StayTokens(root / DIRECTORY / "tokens")
         path = root / DIRECTORY / "socket"
         path.unlink(missing_ok=True)
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -84,6 +86,20 @@ class Placer:
         self.complaint = complaint
         if not text:
             table.unlink(missing_ok=True)
+        self.tokens.lent = 0  # a program may have been killed with one in its hand
+        self.renew_tokens()
+
+    def count_jobs(self) -> Counter[int]:
+        """Take the tokens back, and return the number of jobs by node; a token that is missing is a job that starts here just now."""
+        for process in self.tokens.collect() - {process for _, process in self.jobs.values()}:
+            self.watch(process, self.number)
+        return Counter(node for node, _ in self.jobs.values()) + Counter({self.number: self.tokens.lent})
+
+    def renew_tokens(self) -> None:
+        """Leave a token for each further program that would stay, but not for more than there are processors: loads change."""
+        running, refuse = self.count_jobs(), self.settings.refuse + self.absent
+        most = min(MOST_TOKENS, self.loads[self.number].cpus) if self.number in self.loads else 1
+        self.tokens.lend(placement.count_staying(self.number, self.loads, running, refuse, most))
 
     def read_new_loads(self) -> None:
         """Read the loads if they were written since the last time."""
@@ -109,12 +125,12 @@ class Placer:
                 self.watch(process, self.number if node == _GUEST else int(node) or self.number)
                 if node == _GUEST:
                     guest_groups.lower_guest(self.root, process, uid)
+            self.renew_tokens()
             return
         if not address:
             return  # nobody to answer
-        number = self.number
+        number, running = self.number, self.count_jobs()
         if len(self.jobs) < _MOST_JOBS and _logs_in_with(uid, group):
-            running = Counter(node for node, _ in self.jobs.values())
             number = placement.choose_node(self.number, self.loads, running, self.settings.refuse + self.absent)
         if process == _ASK_EXEC:
             self.watch(sender, number)
@@ -122,6 +138,8 @@ class Placer:
             self.socket.sendto(b"%d" % (0 if number == self.number else number), socket.MSG_DONTWAIT, address)
         except OSError:
             pass  # it did not wait
+        if process == _ASK_EXEC:  # otherwise when the job's number has come
+            self.renew_tokens()
 
     def watch(self, process: int, node: int) -> None:
         """Count ``process`` as a job of ``node`` until it ends, unless there are too many."""
@@ -141,6 +159,7 @@ class Placer:
         self.poll.unregister(fd)
         os.close(fd)
         del self.jobs[fd]
+        self.renew_tokens()
 
 
 def place_programs(placer: Placer, seconds: float | None) -> None:

@@ -34,7 +34,6 @@ _LIMIT_S = 1.0
 _RACK_S = 3.0
 _FAN_OUT_RATIO = 2.0
 _LIBRARY_US = 20.0
-_QUESTION_US = 1000.0
 _PLACED_RATIO = 1.2
 # Node 2 is an sshd on the loopback interface; then the command that follows.
 _SECOND_NODE = r"""
@@ -240,10 +239,10 @@ def measure_members(project: Project, count: int) -> list[BenchRow]:
 
 
 def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
-    """Return the time that the library of load levelling adds to each program, also against an empty library, and that of the daemon's answer."""
+    """Return the time that the library of load levelling adds to each program, also against an empty library, and to each exec."""
     with chroot.Chroot(make_build_chroot(project)) as session:
-        programs = [f"src/openssi_build/bench/{name}.py" for name in ("exec_costs", "exec_calls")]
-        for path in ("loadlevel/loadlevel.c", "loadlevel/Makefile", *programs):
+        programs = [f"src/openssi_build/bench/{name}" for name in ("exec_costs.py", "exec_calls.py", "exec_pairs.c")]
+        for path in ("loadlevel/loadlevel.c", "loadlevel/Makefile", "loadlevel/stay", *programs):
             session.copy_in(project.root / path, f"/bench/{Path(path).name}")
         session.copy_in(project.root / "src/openssi", "/bench/openssi")
         session.run(["make", "-C", "/bench", "CFLAGS=-O2 -fstack-protector-strong", "LDFLAGS=-Wl,-z,relro"])
@@ -252,21 +251,19 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
         library = "/bench/beside-libasan.so"
         argv = ["python3", "/bench/exec_costs.py", str(times), empty, library]
         program, least, more = json.loads(session.output(argv, timeout=600))
-        calls: dict[str, list[list[float]]] = {"": [], library: []}
-        for _ in range(5):
-            for name, values in calls.items():
-                argv = ["python3", "/bench/exec_calls.py", str(times // 5)]
-                values.append(json.loads(session.output(argv, env={"LD_PRELOAD": name} if name else {}, timeout=600)))
-        none, own = ([statistics.median(column) for column in zip(*calls[name], strict=True)] for name in ("", library))
+        session.run(["cc", "-O2", "-Wl,-z,now", "/bench/exec_pairs.c", "-o", "/bench/exec_pairs"])
+        # static: the loading of the library has its own row
+        session.run(["sh", "-c", "echo 'int main(void) {}' | cc -static -x c - -o /bench/job"])
+        argv = ["python3", "/bench/exec_calls.py", str(times)]
+        usual, examined = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
         placed = _measure_placed(project, session.path / "bench", library, times // 10)
     return [
         BenchRow("start of a program, more with the library", more, "without", program, "µs"),
         BenchRow("more than an empty library", more - least, "at most", _LIBRARY_US, "µs", 1.0),
-        BenchRow(
-            "an exec that is not placed, more with the library", own[0] - none[0], "at most", _LIBRARY_US, "µs", 1.0
-        ),
-        BenchRow(
-            "an exec that is asked for and stays, more wall time", own[1] - none[1], "at most", _QUESTION_US, "µs", 1.0
+        *(BenchRow(f"{case}: more", value, "at most", _LIBRARY_US, "µs", 1.0) for case, value in usual.items()),
+        *(
+            BenchRow(f"{case}, while a node is better: more", value, "bar of the others", _LIBRARY_US, "µs")
+            for case, value in examined.items()
         ),
         placed,
     ]

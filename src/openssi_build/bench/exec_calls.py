@@ -1,25 +1,28 @@
-"""Run in a chroot as a levelled program: print how long posix_spawn() takes here, in microseconds, as JSON.
+"""Run in a chroot: print what load levelling adds to the start of a program, in microseconds of wall time, as JSON.
 
-exec_calls.py TIMES, with the library of load levelling in LD_PRELOAD or without one, and the package openssi beside it. The processor time
-is that of a program that is listed to stay, the wall time that of one for which the daemon is asked.
+exec_calls.py TIMES, with the library in LD_PRELOAD; beside it are the package openssi, the list stay, and the programs exec_pairs
+and job. The figures are by function and by the reason for which the program is not placed.
 
-With a second word, the wall times are those of a program that is placed on node 2, and of the same by onnode.
+With a second word, they are the times of a program that is placed on node 2, and of the same by onnode.
 """
 
 from __future__ import annotations
 
+import ctypes
 import json
 import os
+import shutil
 import signal
 import statistics
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 from openssi.cluster import load_figures, placement, program_placer
 from openssi.cluster.load_figures import Load
+from openssi.core import run
 
+_BENCH = Path(__file__).parent
 _PROGRAMS = Path("/", program_placer.DIRECTORY, "programs")
 
 
@@ -29,8 +32,8 @@ def start_daemon(*pressures: float) -> int:
         number: Load(number, 0.0, 4, 4, 1000, 500, 60, "", 50, time.time() + 3600, 0, pressure)
         for number, pressure in enumerate(pressures, 1)
     }
-    figures = load_figures.format_loads(loads)
-    for path, text in ((placement.LIST, "bash-ll\n"), (placement.STAY, "true\n"), (load_figures.FILE, figures)):
+    figures, stay = load_figures.format_loads(loads), (_BENCH / "stay").read_text()
+    for path, text in ((placement.LIST, "bash-ll\n"), (placement.STAY, stay), (load_figures.FILE, figures)):
         Path("/", path).parent.mkdir(parents=True, exist_ok=True)
         Path("/", path).write_text(text)
     _PROGRAMS.parent.mkdir(parents=True, exist_ok=True)
@@ -41,20 +44,21 @@ def start_daemon(*pressures: float) -> int:
     return process
 
 
-def measure_call(program: str, clock: Callable[[], int], times: int) -> float:
-    """Return the median time of a call by ``clock``, without that of the program."""
-    spent = []
-    for _ in range(times):
-        start_time = clock()
-        process = os.posix_spawn(program, [Path(program).name], {"OPENSSI_LOADLEVEL": "1"})
-        spent.append(clock() - start_time)
-        os.waitpid(process, 0)
-    return statistics.median(spent) / 1000
+def measure_calls(times: int, cases: dict[str, tuple[str, dict[str, str]]]) -> dict[str, float]:
+    """Return the time that the library adds to each function, for each program with its further variables."""
+    figures = {}
+    for reason, (name, variables) in cases.items():
+        environment = {**os.environ, **variables, "PATH": f"/usr/local/bin:{_BENCH}"}
+        for function in ("execve", "execvp", "posix_spawn"):
+            words = [function, str(times), str(_BENCH / name), "-c", "-o", "one.o", "src/one.c"]
+            figures[f"{function}, {reason}"] = float(run.output([_BENCH / "exec_pairs", *words], env=environment))
+    return figures
 
 
 def measure_placed(times: int) -> list[float]:
     """Return the median wall times of a program that is placed, and of the same by onnode, in turns."""
-    program = ["/usr/bin/printenv", "SSH_CONNECTION"]  # it fails unless it has come by sshd
+    # by a name that is not listed to stay; it fails unless it has come by sshd
+    program = [shutil.copy("/usr/bin/printenv", str(_BENCH / "variable")), "SSH_CONNECTION"]
     calls = ((program, {**os.environ, "OPENSSI_LOADLEVEL": "1"}), (["/usr/bin/onnode", "2", *program], {**os.environ}))
     quiet = [(os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
     spent = []
@@ -70,15 +74,26 @@ def main(words: list[str]) -> None:
     """Print the figures as JSON; ``words`` are the number of calls, and any second word for calls that are placed."""
     os.chdir("/")
     count = int(words[0])
+    figures: object
     if words[1:]:
         daemon = start_daemon(1.0, 0.0)
         figures = measure_placed(count)
     else:
-        daemon = start_daemon(0.0)
-        figures = [
-            measure_call("/bin/true", time.process_time_ns, count),
-            measure_call("/bin/false", time.monotonic_ns, count),
-        ]
+        if ctypes.CDLL(None).mount(b"tmpfs", b"/run", b"tmpfs", 0, None):  # as on a node; the chroot has no mount(8)
+            sys.exit("/run: can't mount a tmpfs")
+        levelled = {"OPENSSI_LOADLEVEL": "1"}
+        shutil.copy(_BENCH / "job", _BENCH / "true")
+        Path(shutil.copy(_BENCH / "job", _BENCH / "setuid")).chmod(0o4755)
+        daemon = start_daemon(0.5, 0.5)
+        cases = {
+            "not levelled": ("job", {}),
+            "listed to stay": ("true", levelled),
+            "no node is better": ("job", levelled),
+        }
+        usual = measure_calls(count, cases)
+        os.kill(daemon, signal.SIGKILL)
+        daemon = start_daemon(1.0, 0.0)
+        figures = [usual, measure_calls(count, {"setuid": ("setuid", levelled), "static": ("job", levelled)})]
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))
 

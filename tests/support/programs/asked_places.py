@@ -17,14 +17,16 @@ subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
 DIRECTORY.mkdir()
 # "+bash-ll" lies across the end of the first part that the library reads
 table = [
-    f"+{'x' * 250}",
-    f"+{'y' * 252}",
+    f"+{'x' * 1000}",
+    f"+{'y' * 270}",
     "+bash-ll",
-    "-sh",
-    "-true",
     "@/tmp",
     "@/var/tmp",
+    *(f"@/media/{number}" for number in range(200)),
     "@/scratch",
+    *(f"-perl{number}" for number in range(200)),
+    "-sh",
+    "-true",
     f"={Path('/proc/self/ns/net').readlink()}",
 ]
 (DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")

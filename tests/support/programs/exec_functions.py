@@ -30,6 +30,7 @@ Path(shutil.copy("/usr/bin/dash", "setuid")).chmod(0o4755)
 
 DAEMON = "/run/openssi-loadlevel/socket"
 Path(DAEMON).unlink()
+Path(DAEMON).with_name("tokens").unlink()
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(DAEMON)
 

@@ -45,6 +45,11 @@ def test_a_node_gets_programs_by_its_processors() -> None:
     assert jobs == {1: 8, 2: 32}
 
 
+@pytest.mark.parametrize(("jobs", "count"), [({}, 2), ({1: 1}, 1), ({1: 2}, 0), ({1: 2, 2: 4}, 3), ({2: 50}, 8)])
+def test_it_is_known_in_advance_how_many_programs_stay(jobs: dict[int, int], count: int) -> None:
+    assert placement.count_staying(1, loads(load(1), load(2)), jobs, (), 8) == count
+
+
 def test_a_node_with_pressure_is_avoided() -> None:
     assert choose_node(1, loads(load(1, 0.9), load(2, 0.4), load(3, 0.1)), {}) == 3
     # a breath of pressure is no reason to leave
@@ -109,10 +114,9 @@ def test_what_is_mounted_on_this_node_alone_is_its_own(tree: Path) -> None:
     assert "+lines" not in lines
 
 
-def test_the_table_never_fills_its_last_page(tree: Path) -> None:
-    length = len(placement.read_program_table(tree, LoadlevelSettings(stay=("x",)), 1))
-    text = placement.read_program_table(tree, LoadlevelSettings(stay=("x" * (4097 - length),)), 1)
-    assert len(text) == 4097
+def test_a_line_that_the_library_could_not_read_is_an_error(tree: Path) -> None:
+    with pytest.raises(Error, match="expected under 1024 bytes"):
+        placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 1024,)), 1)
 
 
 def test_an_empty_list_levels_nothing(tree: Path) -> None:

@@ -99,6 +99,14 @@ def test_each_job_counts_until_it_ends(ask: Ask) -> None:
     assert ask(-1, b"") == b"0"
 
 
+def test_a_token_that_was_taken_is_a_job_until_the_next_refresh(ask: Ask, tree: Path) -> None:
+    with (tree / program_placer.DIRECTORY / "tokens").open("rb", buffering=0) as pipe:
+        assert pipe.read(100) == bytes(4)
+    assert ask(-1, b"") == b"2"
+    ask.placer.refresh()  # type: ignore[attr-defined]
+    assert ask(-1, b"") == b"0"
+
+
 def test_a_program_with_another_group_than_that_of_the_login_stays(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
     ask(os.getppid(), b"0")
     assert ask(-1, b"") == b"2"
