@@ -16,6 +16,7 @@ _ALL_BUT_REPLIES = struct.pack("=I", 0xFFFFFFFE)
 _MOST_REPLIES = 16  # read from one server at a time: forged ones may never end
 _UNANSWERED = 3  # pings; they are counted, not timed, so that a director that was stopped blames nobody
 _MOST_UNANSWERED = 24  # where a firewall lets only some pings pass: more than a second's
+_STEADY = 200  # pings in a row that were answered at once: no firewall limits them
 
 
 class ServerPings:
@@ -25,12 +26,13 @@ class ServerPings:
         self._sockets: dict[str, socket.socket] = {}
         self._unanswered: dict[str, int] = {}
         self._allowed: dict[str, int] = {}  # of those that were taken for silent, and lived
+        self._steady: dict[str, int] = {}
 
     def ping_servers(self, addresses: Collection[str]) -> frozenset[str]:
         """Ping ``addresses``; return those that answered once, and not the last pings. A firewall may keep others from answering.
 
         A server that reports no more is not among ``addresses``. So one that was silent and answers again has lived, and has
-        twice as many pings the next time.
+        twice as many pings the next time, until it answers steadily.
         """
         for address in list(self._sockets):
             if address not in addresses:
@@ -38,6 +40,9 @@ class ServerPings:
             elif _read_replies(self._sockets[address]):
                 if self._is_silent(address):
                     self._allowed[address] = min(2 * self._allowed.get(address, _UNANSWERED), _MOST_UNANSWERED)
+                self._steady[address] = self._steady.get(address, 0) + 1 if self._unanswered.get(address) == 1 else 0
+                if self._steady[address] >= _STEADY:
+                    self._allowed.pop(address, None)
                 self._unanswered[address] = 0
         silent = frozenset(address for address in addresses if self._is_silent(address))
         self._unanswered = {address: pings + 1 for address, pings in self._unanswered.items() if address in addresses}

@@ -54,6 +54,9 @@ def test_a_server_is_silent_once_it_has_not_answered_several_pings(monkeypatch: 
     assert pings.ping_servers(servers) == {DYING}
     network.answering.add(DYING)
     assert [len(pings.ping_servers(servers)) for _ in range(2)] == [1, 0]
+    assert not any(pings.ping_servers(servers) for _ in range(200))
+    network.answering.remove(DYING)
+    assert [len(pings.ping_servers(servers)) for _ in range(4)] == [0, 0, 0, 1]  # as soon as the first time
 
 
 def test_a_firewall_that_lets_some_pings_pass_makes_no_server_silent_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
