@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/auxv.h>
+#include <sys/msg.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -26,7 +27,7 @@
 
 #define PROGRAMS "/run/openssi-loadlevel/programs"
 #define SOCKET "/run/openssi-loadlevel/socket"
-#define TOKENS "/run/openssi-loadlevel/tokens"
+#define TOKENS 0x5353494c /* the key of a message queue: see stay_tokens.py */
 #define ONNODE "/usr/bin/onnode"
 #define MARK "OPENSSI_LOADLEVEL=" /* in the environment of all that a listed program starts */
 #define WORDS 1000                /* of the longest command that is moved */
@@ -36,16 +37,16 @@ typedef char *const *list;
 typedef int searcher(const char *, list, list);
 typedef int spawner(pid_t *, const char *, const posix_spawn_file_actions_t *, const posix_spawnattr_t *, list, list);
 
-/* KERNEL(name, up to three arguments) is a system call; it returns minus the number of an error. */
-#define KERNEL(...) WITH_THREE(__VA_ARGS__, 0, 0, 0)
-#define WITH_THREE(name, a, b, c, ...) call_kernel(SYS_##name, (long)(a), (long)(b), (long)(c))
-static long call_kernel(long number, long a, long b, long c) {
+/* KERNEL(name, up to five arguments) is a system call; it returns minus the number of an error. */
+#define KERNEL(...) WITH_FIVE(__VA_ARGS__, 0, 0, 0, 0, 0)
+#define WITH_FIVE(name, a, b, c, d, e, ...) call_kernel(SYS_##name, (long)(a), (long)(b), (long)(c), (long)(d), (long)(e))
+static long call_kernel(long number, long a, long b, long c, long d, long e) {
 #if defined __x86_64__ && defined __LP64__
-    register long d __asm__("r10") = 0, e __asm__("r8") = 0;
-    __asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(d), "r"(e) : "rcx", "r11", "memory");
+    register long r10 __asm__("r10") = d, r8 __asm__("r8") = e;
+    __asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(r10), "r"(r8) : "rcx", "r11", "memory");
     return number;
-#else
-    long result = syscall(number, a, b, c, 0L, 0L);
+#else /* each architecture passes an offset in its own way */
+    long result = number == SYS_pread64 ? pread(a, (void *)b, c, d) : syscall(number, a, b, c, d, e);
     return result < 0 ? -errno : result;
 #endif
 }
@@ -97,7 +98,7 @@ static __attribute__((noinline)) int listed(int table, char sign, list words) {
     char part[1280];
     const char start[2] = {sign, sign == OWN_DIRECTORY ? '/' : **words};
     for (long at = 0, last; *words; at += last) {
-        long length = KERNEL(lseek, table, at, SEEK_SET) < 0 ? 0 : KERNEL(read, table, part, sizeof part);
+        long length = KERNEL(pread64, table, part, sizeof part, at);
         for (last = length - 2; last > 0 && part[last] != '\n';) last--;
         if (length < (long)sizeof part) last = length - 1;
         for (long i = 1; i < last; i++) {
@@ -214,26 +215,21 @@ static int send_message(struct message *message) {
     return length > 0 && message->node[0] != '0';
 }
 
-/* Put a token back into the open pipe ``tokens``, with the number of the process that has used it, and close the pipe. */
-static void return_token(int tokens, int user) {
-    KERNEL(write, tokens, &user, sizeof user);
-    KERNEL(close, tokens);
-}
+/* Put a token back into the queue ``tokens``, with the number of the process that has used it, or 0. */
+static void return_token(int tokens, long user) { KERNEL(msgsnd, tokens, &(long){user + 1}, 0, IPC_NOWAIT); }
 
-/* Take a token, the daemon's answer "here" in advance (see stay_tokens.py); return the open pipe, or -1 if none is free. */
-static int take_token(void) {
-    int user, tokens = KERNEL(openat, AT_FDCWD, TOKENS, O_RDWR | O_NONBLOCK | O_CLOEXEC);
-    if (tokens < 0) return -1;
-    if (KERNEL(read, tokens, &user, sizeof user) != sizeof user)
-        KERNEL(close, tokens);
-    else if (user > 0 && KERNEL(getpgid, user) >= 0) /* it still runs */
-        return_token(tokens, user);
-    else
-        return tokens;
+/* Take a token, the daemon's answer "here" in advance; return its queue, or -1 if none is free. One that the process ``own`` has used is free. */
+static int take_token(long own) {
+    long type = 0, tokens = KERNEL(msgget, TOKENS, 0);
+    if (tokens < 0 || KERNEL(msgrcv, tokens, &type, 0, 0, IPC_NOWAIT | MSG_NOERROR) < 0) return -1;
+    long user = type - 1;
+    if (!user || user == own || KERNEL(getpgid, user) < 0) return tokens;
+    return_token(tokens, user); /* it still runs */
     return -1;
 }
 
-enum { UNLEVELLED, HERE, THERE };
+/* A command runs here as it is, here without the mark, here with it, or with it on another node. */
+enum { UNCHANGED, UNMARKED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
@@ -249,31 +245,33 @@ static __attribute__((noinline)) int ask_place(const char *file, int search, lis
 }
 
 /* Decide where ``file`` runs, which is searched in PATH with ``search``. For THERE ``message`` has the node.
- * If ``tokens`` is set to a descriptor, the caller returns a token to it. */
+ * If ``tokens`` is set to a queue, the caller returns a token to it. */
 static int choose_place(const char *file, int search, list argv, list env, struct message *message, int *tokens) {
-    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC), place = HERE;
-    if (table < 0) return UNLEVELLED;
     const char *mark = find_variable(env, MARK), *self = program_invocation_short_name;
-    if (!mark && !listed(table, LEVELS, WORD(self + (*self == '-')))) {
-        /* A listed program has the mark from the beginning: the C library's system() and popen() pass these functions by. */
-        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNLEVELLED;
-    } else if (mark && (equal(mark, "guest") || equal(mark, "here"))) { /* onnode's marks on what it starts for another node, or this one */
+    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC), executes = message->pid == ASK_EXEC, place = HERE;
+    /* The first three are onnode's marks: on the command of a caller that is not levelled, and of one that is, on another node or this one. */
+    if (mark && equal(mark, "sent")) {
+        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNMARKED;
+    } else if (mark && (equal(mark, "guest") || equal(mark, "here"))) { /* also without a table: a node that places nothing has guests */
         struct message arrival = {getpid(), "0"};
         if (*mark == 'g') strcpy(arrival.node, mark);
-        if (message->pid == ASK_EXEC && !getauxval(AT_SECURE)) send_message(&arrival);
-    } else if (!must_stay(file, argv, env, table) && (*tokens = take_token()) < 0 && !getauxval(AT_SECURE)) {
+        if (executes && !getauxval(AT_SECURE)) send_message(&arrival);
+    } else if (table < 0 || !(mark || listed(table, LEVELS, WORD(self + (*self == '-'))) || listed(table, LEVELS, WORD(last_part(file))))) {
+        place = UNCHANGED;
+    } else if (!must_stay(file, argv, env, table) && (*tokens = take_token(executes ? KERNEL(getpid) : 0)) < 0 && !getauxval(AT_SECURE)) {
         place = ask_place(file, search, argv, env, table, message);
     }
-    KERNEL(close, table);
-    return place && !mark && getauxval(AT_SECURE) ? UNLEVELLED : place; /* a setuid program passes on no more than it has got */
+    if (table >= 0) KERNEL(close, table);
+    return !place || (place == HERE && mark && equal(mark, "1")) || getauxval(AT_SECURE) ? UNCHANGED : place;
 }
 
-/* Copy the environment to ``marked``, which has room for two more, with the mark. */
-static list set_mark(list env, char **marked) {
+/* Copy the environment to ``marked``, which has room for two more, with the mark that ``place`` needs.
+ * A listed program has it from the beginning: the C library's system() and popen() pass these functions by. */
+static list set_mark(list env, int place, char **marked) {
     char **end = marked;
     for (; env && *env; env++)
         if (!after(*env, MARK)) *end++ = *env;
-    end[0] = (char *)MARK "1";
+    end[0] = place == UNMARKED ? 0 : (char *)MARK "1";
     end[1] = 0;
     return marked;
 }
@@ -314,7 +312,7 @@ static int execute(const char *file, int search, const struct opened *opened, li
     int tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens);
     if (tokens >= 0) return_token(tokens, KERNEL(getpid));
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
-    if (place) env = set_mark(env, marked);
+    if (place) env = set_mark(env, place, marked);
     /* returns if there is no onnode */
     if (place == THERE) KERNEL(execve, ONNODE, set_command(file, argv, env, message.node, there), env);
     if (opened) return (int)syscall(SYS_execveat, opened->directory, opened->path, argv, env, opened->flags);
@@ -382,11 +380,11 @@ static int spawn(int search, pid_t *pid, const char *file, const posix_spawn_fil
     spawner *next = found[search];
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
     pid = pid ? pid : &own;
-    if (place) env = set_mark(env, marked);
+    if (place) env = set_mark(env, place, marked);
     if (place == THERE) failed = next(pid, ONNODE, actions, attributes, set_command(file, argv, env, message.node, there), env);
     if (failed) failed = next(pid, file, actions, attributes, argv, env);
     if (tokens >= 0) return_token(tokens, failed ? 0 : *pid);
-    if (place && !failed && *message.node) {
+    if (!failed && *message.node) {
         message.pid = *pid;
         send_message(&message);
     }

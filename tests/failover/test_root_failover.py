@@ -113,8 +113,22 @@ def test_48_jobs_spread_evenly(members: Members) -> None:
     jobs = Counter(re.findall(r"ON=(\d)", members.ok("cat /run/jobs")))
     groups = "cat /sys/fs/cgroup/openssi-guests.service/user-0/job-*/cgroup.procs"
     members.until(f"onnode 2 sh -c '{groups}' | wc -l", rf"^{jobs['2']}$", BOOT_S)
+    members.ok("[ $(where_pid $(pgrep --oldest --full 'onnode --or-here 3')) = 3 ] && ipcs -q | grep 0x5353494c")
     members.ok("cd && onall pkill --full --exact 'sleep 9999'")
     assert all(14 <= jobs[str(number)] <= 18 for number in NUMBERS), jobs
+
+
+def test_a_listed_program_is_placed_unless_it_is_sent_to_a_node(members: Members) -> None:
+    members.needs("levelling")
+    members.ok("cd /srv/jobs && echo job >>/cluster/etc/loadlevellist && loadlevel -w 3 off")
+    members.until("grep -c +job /run/openssi-loadlevel/programs", r"^1$", BOOT_S, on=2)
+    members.until("ls /run/openssi-loadlevel", r"\A\s*socket\s*\Z", BOOT_S, on=3)
+    for before, nodes in (("onnode 2", "2"), ("", "123")):
+        members.ok(f": >/run/jobs; bash -c 'for job in {{1..9}}; do {before} ./job & done' >>/run/jobs")
+        members.until("wc -l </run/jobs", r"^9$", BOOT_S)
+        assert set(re.findall(r"ON=(\d)", members.ok("cat /run/jobs"))) == set(nodes)
+    members.until("cat /sys/fs/cgroup/openssi-guests.service/user-0/job-*/cgroup.procs", r"^\d+$", BOOT_S, on=3)
+    members.ok("cd && onall pkill --full --exact 'sleep 9999' && ! onnode 2 printenv OPENSSI_LOADLEVEL")
 
 
 def test_all_nodes_serve_udp_and_ssh_at_the_cvip(members: Members, client: OutsideClient) -> None:
@@ -164,6 +178,15 @@ def test_a_node_with_a_service_that_takes_all_its_time_stays_up(members: Members
     members.ok(f"systemd-run --collect --unit greedy --nice -20 {greedy}", on=3)
     members.ok("""! for look in {1..60}; do grep '"failed"' /run/ssi/members.json; sleep 1; done | grep .""")
     members.until("systemctl is-active greedy", r"^inactive$", BOOT_S, on=3)
+
+
+def test_a_node_that_is_killed_leaves_the_pools_until_it_is_back(members: Members, client: OutsideClient) -> None:
+    members.needs("cvip")
+    members.lab.machines[3].kill()
+    client.wait_for_http("1 2")
+    client.wait_for_udp("1 2")
+    members.lab.rebooted(3).wait(PROMPT, BOOT_S)
+    client.wait_for_http("1 2 3")
 
 
 def test_a_node_is_up_again_when_its_agent_was_stopped_and_started(members: Members) -> None:

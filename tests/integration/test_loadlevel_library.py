@@ -37,12 +37,19 @@ def test_a_program_with_address_sanitizer_starts(library: Path, tmp_path: Path, 
 
 def test_only_a_command_that_would_do_the_same_elsewhere_may_leave(library: Path) -> None:
     asked = _run_beside_others(sys.executable, _PROGRAMS / "asked_places.py", library)
-    assert asked.split() == [b"plain", b"similar_name", b"system_of_listed"]
+    assert asked.split() == [
+        b"plain",
+        b"similar_name",
+        b"system_of_listed",
+        b"listed",
+        b"child_of_sent_listed",
+        b"guest_without_table",
+    ]
 
 
 def _run_beside_others(*words: str | Path) -> bytes:
-    """Return the output of a command in a mount namespace of its own."""
-    return run.output([*unshare("--mount"), *words], timeout=PATIENCE_S)
+    """Return the output of a command with mounts and message queues of its own."""
+    return run.output([*unshare("--mount", "--ipc"), *words], timeout=PATIENCE_S)
 
 
 def test_a_program_that_is_not_levelled_needs_no_larger_stack(library: Path, tmp_path: Path) -> None:

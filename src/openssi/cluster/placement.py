@@ -86,7 +86,7 @@ def read_program_names(path: Path) -> list[str]:
 def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) -> str:
     """Return the table that the library reads.
 
-    It has lines +NAME for a program that levels what it starts, then @DIRECTORY for what each node has for itself, then -NAME for
+    It has lines +NAME for a program that is levelled, with all it starts, then @DIRECTORY for what each node has for itself, then -NAME for
     a program that stays, and =NETWORK for the network namespace of this process, in which programs can ask.
     """
     levelled = read_program_names(root / LIST)
@@ -149,11 +149,15 @@ def count_staying(
     own: int, loads: Mapping[int, Load], jobs: Mapping[int, int], refuse: tuple[int, ...], most: int
 ) -> int:
     """Return for how many further programs, up to ``most``, choose_node() would return ``own`` while no job ends."""
+    rival = choose_node(own, loads, {**jobs, own: jobs.get(own, 0) + most}, refuse)
+    if rival == own:
+        return most
+    both = {number: loads[number] for number in (own, rival)}
 
     def leaves(more: int) -> bool:
-        return choose_node(own, loads, {**jobs, own: jobs.get(own, 0) + more}, refuse) != own
+        return choose_node(own, both, {**jobs, own: jobs.get(own, 0) + more}) != own
 
-    return 0 if leaves(0) else bisect_left(range(most), True, key=leaves)
+    return bisect_left(range(most), True, key=leaves)
 
 
 def _burden(load: Load, running: int, own: int) -> tuple[float, bool, float, int]:

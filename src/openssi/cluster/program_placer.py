@@ -13,8 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from openssi.cluster import guest_groups, load_figures, membership, placement
-from openssi.cluster.stay_tokens import MOST_TOKENS, StayTokens
+from openssi.cluster import guest_groups, load_figures, membership, placement, stay_tokens
 from openssi.core import files
 from openssi.core.errors import Error
 
@@ -52,7 +51,7 @@ class Placer:
         self.written = -1  # when the loads were, in nanoseconds
         self.due = 0.0
         self.complaint = ""
-        self.tokens = StayTokens(root / DIRECTORY / "tokens")
+        self.lent = 0  # tokens that have not come back
         path = root / DIRECTORY / "socket"
         path.unlink(missing_ok=True)
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -86,20 +85,23 @@ class Placer:
         self.complaint = complaint
         if not text:
             table.unlink(missing_ok=True)
-        self.tokens.lent = 0  # a program may have been killed with one in its hand
+        self.lent = 0  # a program may have been killed with one in its hand
         self.renew_tokens()
 
     def count_jobs(self) -> Counter[int]:
-        """Take the tokens back, and return the number of jobs by node; a token that is missing is a job that starts here just now."""
-        for process in self.tokens.collect() - {process for _, process in self.jobs.values()}:
+        """Take the tokens back, and return the number of jobs by node."""
+        users = stay_tokens.take_tokens()
+        self.lent = max(0, self.lent - len(users))
+        for process in filter(stay_tokens.is_job, set(users) - {process for _, process in self.jobs.values()}):
             self.watch(process, self.number)
-        return Counter(node for node, _ in self.jobs.values()) + Counter({self.number: self.tokens.lent})
+        return Counter(node for node, _ in self.jobs.values())
 
     def renew_tokens(self) -> None:
         """Leave a token for each further program that would stay, but not for more than there are processors: loads change."""
         running, refuse = self.count_jobs(), self.settings.refuse + self.absent
-        most = min(MOST_TOKENS, self.loads[self.number].cpus) if self.number in self.loads else 1
-        self.tokens.lend(placement.count_staying(self.number, self.loads, running, refuse, most))
+        most = min(stay_tokens.MOST_TOKENS, self.loads[self.number].cpus) if self.number in self.loads else 1
+        count = placement.count_staying(self.number, self.loads, running, refuse, most)
+        self.lent += sum(stay_tokens.put_token() for _ in range(count - self.lent))
 
     def read_new_loads(self) -> None:
         """Read the loads if they were written since the last time."""

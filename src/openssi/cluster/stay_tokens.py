@@ -1,51 +1,53 @@
-"""The answer "here" of load levelling, given in advance: a pipe with a token for each program that may start without asking.
+"""The answer "here" of load levelling, given in advance: a queue with a token for each program that may start without asking.
 
 As with make's jobserver, the library takes a token. But it puts it back at once, with the number of its process, and the token is free
 again when that process has ended. So short programs follow each other while the daemon sleeps, and it finds the long ones later.
-Every user can write to the pipe: a token proves nothing, and at worst keeps a program where it is started.
+Every user can take and forge tokens. It is a message queue of System V and no pipe, which any of them could lock by splice(2).
 """
 
 from __future__ import annotations
 
-import contextlib
+import ctypes
 import os
-import struct
 import time
 from pathlib import Path
 
+KEY = 0x5353494C  # "SSIL"; loadlevel.c and loadlevel.service have it, too
 MOST_TOKENS = 64
-_TOKEN = struct.Struct("i")  # the process that has used it last, or 0
-_LARGEST_PIPE = 1 << 20  # pipe(7)
+_IPC_RMID, _IPC_CREAT, _IPC_NOWAIT, _MSG_NOERROR = 0, 0o1000, 0o4000, 0o10000  # linux/ipc.h, linux/msg.h
+_ZERO = ctypes.c_long(0)
+_LIBC = ctypes.CDLL(None)
 _YOUNG_S = 60  # an older process has hardly just begun its program: its number is forged, or of another namespace
 
 
-class StayTokens:
-    """A new named pipe at ``path``, without tokens; ``lent`` is how many were given out and have not come back."""
-
-    def __init__(self, path: Path) -> None:
-        path.unlink(missing_ok=True)
-        os.mkfifo(path)
-        path.chmod(0o666)
-        self._pipe = os.open(path, os.O_RDWR | os.O_NONBLOCK)
-        self.lent = 0
-
-    def lend(self, count: int) -> None:
-        """Put ``count`` free tokens into the pipe, unless somebody has filled it."""
-        with contextlib.suppress(BlockingIOError):
-            self.lent += os.write(self._pipe, _TOKEN.pack(0) * count) // _TOKEN.size
-
-    def collect(self) -> set[int]:
-        """Empty the pipe; return the processes that have used its tokens and still run."""
-        try:
-            data = os.read(self._pipe, _LARGEST_PIPE)
-        except BlockingIOError:
-            return set()
-        count = min(len(data) // _TOKEN.size, MOST_TOKENS)
-        self.lent = max(0, self.lent - count)
-        return {user for (user,) in _TOKEN.iter_unpack(data[: count * _TOKEN.size]) if user > 0 and _is_young(user)}
+def put_token(user: int = 0) -> bool:
+    """Add a token that the process ``user`` has used last: a message without text, of that type plus one. False if that fails."""
+    return bool(_LIBC.msgsnd(_open_queue(), ctypes.byref(ctypes.c_long(user + 1)), _ZERO, _IPC_NOWAIT) == 0)
 
 
-def _is_young(process: int) -> bool:
+def take_tokens() -> list[int]:
+    """Empty the queue; return the last user of each token, 0 for none. A queue that somebody has filled is removed instead."""
+    queue, kind = _open_queue(), ctypes.c_long()
+    users: list[int] = []
+    for _ in range(2 * MOST_TOKENS):
+        if _LIBC.msgrcv(queue, ctypes.byref(kind), _ZERO, _ZERO, _IPC_NOWAIT | _MSG_NOERROR) < 0:
+            return users
+        users.append(kind.value - 1)
+    remove_queue()
+    return []
+
+
+def remove_queue() -> None:
+    """Remove the queue with its tokens; its next use here makes a new one."""
+    _LIBC.msgctl(_open_queue(), _IPC_RMID, None)
+
+
+def _open_queue() -> int:
+    return int(_LIBC.msgget(KEY, _IPC_CREAT | 0o666))
+
+
+def is_job(process: int) -> bool:
+    """True if ``process``, which a token names, runs and has begun a short time ago."""
     try:
         fields = Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()
     except OSError:

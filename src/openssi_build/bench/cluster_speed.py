@@ -35,15 +35,15 @@ _RACK_S = 3.0
 _FAN_OUT_RATIO = 2.0
 _LIBRARY_US = 20.0
 _PLACED_RATIO = 1.2
-# Node 2 is an sshd on the loopback interface; then the command that follows.
-_SECOND_NODE = r"""
+# Nodes 2 and 3 are one sshd on the loopback interface; then the command that follows.
+_OTHER_NODES = r"""
 mkdir -p /run/sshd /run/ssi/connections
-printf '1 127.0.0.1\n2 127.0.0.2\n' >/etc/clustertab
+printf '1 127.0.0.1\n2 127.0.0.2\n3 127.0.0.3\n' >/etc/clustertab
 echo 1 >/run/ssi/nodenum
 ssh-keygen -q -t ed25519 -N '' -f /key
-echo "127.0.0.2 $(cat /key.pub)" >/etc/ssh/ssh_known_hosts
+echo "127.0.0.2,127.0.0.3 $(cat /key.pub)" >/etc/ssh/ssh_known_hosts
 sed -i '1i PreferredAuthentications publickey\nIdentityFile /key\nConnectionAttempts 60' /usr/lib/openssi/ssh_config
-/usr/sbin/sshd -h /key -o AuthorizedKeysFile=/key.pub -o AcceptEnv=OPENSSI_ENVIRONMENT
+/usr/sbin/sshd -h /key -o AuthorizedKeysFile=/key.pub -o MaxSessions=48 -o AcceptEnv=OPENSSI_ENVIRONMENT
 exec "$@"
 """
 # Prints the nanoseconds of each onnode while a user floods the node for a minute, in a session of his own.
@@ -265,17 +265,20 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
             BenchRow(f"{case}, while a node is better: more", value, "bar of the others", _LIBRARY_US, "µs")
             for case, value in examined.items()
         ),
-        placed,
+        *placed,
     ]
 
 
-def _measure_placed(project: Project, programs: Path, library: str, times: int) -> BenchRow:
-    """Return the wall time of a program that is placed on another node, against onnode; ``programs`` becomes /bench."""
+def _measure_placed(project: Project, programs: Path, library: str, times: int) -> list[BenchRow]:
+    """Return the wall time of a program that is placed on another node, against onnode, and how jobs spread; ``programs`` becomes /bench."""
     with _open_onnode_chroot(project) as session:
         session.copy_in(programs, "/bench")
-        argv = ["sh", "-ec", _SECOND_NODE, "sh", "python3", "/bench/exec_calls.py", str(times), "placed"]
-        ours, theirs = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
-    return BenchRow("a program that is placed", ours / 1000, "onnode", theirs / 1000, "ms", _PLACED_RATIO)
+        argv = ["sh", "-ec", _OTHER_NODES, "sh", "python3", "/bench/exec_calls.py", str(times), "placed"]
+        ours, theirs, jobs = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
+    return [
+        BenchRow("a program that is placed", ours / 1000, "onnode", theirs / 1000, "ms", _PLACED_RATIO),
+        BenchRow("48 jobs over three nodes, off the mean", max(abs(n - 16) for n in jobs), "at most", 2, "jobs", 1.0),
+    ]
 
 
 def measure_flooded_onnode(project: Project) -> BenchRow:
@@ -284,7 +287,7 @@ def measure_flooded_onnode(project: Project) -> BenchRow:
         session.copy_in(project.root / "tests/support/programs/flood.py", "/flood.py")
         rules = derived_files.port_rules(["10.0.0.1", "10.0.0.2"], "10.0.0.254", "10.0.0.0/24")
         files.write_file(session.path / "ports.nft", rules)
-        nanoseconds = session.output(["sh", "-ec", _SECOND_NODE, "sh", "sh", "-ec", _FLOOD], timeout=600).split()
+        nanoseconds = session.output(["sh", "-ec", _OTHER_NODES, "sh", "sh", "-ec", _FLOOD], timeout=600).split()
     return BenchRow(
         "onnode during a user's floods, slowest", max(map(int, nanoseconds)) / 1e9, "at most", _LIMIT_S, "s", 1.0
     )

@@ -3,7 +3,8 @@
 exec_calls.py TIMES, with the library in LD_PRELOAD; beside it are the package openssi, the list stay, and the programs exec_pairs
 and job. The figures are by function and by the reason for which the program is not placed.
 
-With a second word, they are the times of a program that is placed on node 2, and of the same by onnode.
+With a second word, they are the times of a program that is placed on node 2, and of the same by onnode; then how many of
+48 jobs each of three nodes gets.
 """
 
 from __future__ import annotations
@@ -24,6 +25,13 @@ from openssi.core import run
 
 _BENCH = Path(__file__).parent
 _PROGRAMS = Path("/", program_placer.DIRECTORY, "programs")
+# It notes the address at which sshd was reached, and ends when all have.
+_JOB = """#!/bin/sh
+unset OPENSSI_LOADLEVEL # all nodes have one daemon here, which would count its programs as guests
+set -- "$1" $SSH_CONNECTION
+echo "${4:-here}" >>"$1"
+until [ "$(wc -l <"$1")" = 48 ]; do sleep 1; done
+"""
 
 
 def start_daemon(*pressures: float) -> int:
@@ -70,6 +78,16 @@ def measure_placed(times: int) -> list[float]:
     return [statistics.median(spent[turn::2]) for turn in (0, 1)]
 
 
+def count_jobs() -> list[int]:
+    """Return how many of 48 jobs of bash-ll run on each of three nodes, all at once."""
+    job, began = _BENCH / "waiting-job", _BENCH / "began"
+    job.write_text(_JOB)
+    job.chmod(0o755)
+    shell = shutil.copy("/bin/bash", str(_BENCH / "bash-ll"))
+    run.run([shell, "-c", f"for _ in {{1..48}}; do {job} {began} & done; wait"], env=dict(os.environ))
+    return [began.read_text().split().count(address) for address in ("here", "127.0.0.2", "127.0.0.3")]
+
+
 def main(words: list[str]) -> None:
     """Print the figures as JSON; ``words`` are the number of calls, and any second word for calls that are placed."""
     os.chdir("/")
@@ -77,7 +95,10 @@ def main(words: list[str]) -> None:
     figures: object
     if words[1:]:
         daemon = start_daemon(1.0, 0.0)
-        figures = measure_placed(count)
+        times = measure_placed(count)
+        os.kill(daemon, signal.SIGKILL)
+        daemon = start_daemon(0.0, 0.0, 0.0)
+        figures = [*times, count_jobs()]
     else:
         if ctypes.CDLL(None).mount(b"tmpfs", b"/run", b"tmpfs", 0, None):  # as on a node; the chroot has no mount(8)
             sys.exit("/run: can't mount a tmpfs")

@@ -20,11 +20,13 @@ table = [
     f"+{'x' * 1000}",
     f"+{'y' * 270}",
     "+bash-ll",
+    "+render",
     "@/tmp",
     "@/var/tmp",
     *(f"@/media/{number}" for number in range(200)),
     "@/scratch",
     *(f"-perl{number}" for number in range(200)),
+    "-bash-ll",
     "-sh",
     "-true",
     f"={Path('/proc/self/ns/net').readlink()}",
@@ -36,6 +38,7 @@ daemon.bind(str(DIRECTORY / "socket"))
 SYSTEM = ["-c", "import os, shlex, sys; os.system(shlex.join(sys.argv[1:]))"]
 for program in ("bash-ll", "other"):
     Path("/run", program).symlink_to(Path(sys.executable).resolve())
+Path("/run/render").symlink_to("/usr/bin/true")
 HELPERS = Path("/run/lib/apt/methods")
 HELPERS.mkdir(parents=True)
 (HELPERS / "perl").symlink_to("/usr/bin/perl")
@@ -65,9 +68,16 @@ CASES = {
     "other_network": ("/", ["unshare", "--net"], "x", ""),
     "system_of_listed": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/bash-ll", *SYSTEM], "x", ""),
     "system_of_other": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/other", *SYSTEM], "x", ""),
+    "listed": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/render"], "x", ""),
+    "sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/render"], "x", ""),
+    "child_of_sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/bash-ll", *SYSTEM], "x", ""),
+    "child_of_sent": ("/", ["env", "OPENSSI_LOADLEVEL=sent"], "x", ""),
+    "guest_without_table": ("/", ["env", "OPENSSI_LOADLEVEL=guest", "true"], "x", ""),
 }
 for name, (directory, before, word, variable) in CASES.items():
     environment = {"PATH": os.environ["PATH"], "LD_PRELOAD": LIBRARY, "OPENSSI_LOADLEVEL": "1"}
+    if name == "guest_without_table":
+        (DIRECTORY / "programs").unlink()
     if variable:
         environment[variable] = "() { :; }"
     # "perl" is none of the programs that stay

@@ -1,8 +1,9 @@
-"""Run as root in a mount namespace of its own with the library of load levelling and its daemon, on the first of three idle nodes.
+"""Run as root in namespaces of its own, for mounts and IPC, with the library of load levelling and its daemon, on the first of three idle nodes.
 
 For fork() and for posix_spawn(), prints whether the daemon was asked for twenty programs in a row, and where 48 at once ran.
 """
 
+import ctypes
 import os
 import select
 import signal
@@ -46,6 +47,7 @@ for name, (shell, in_a_row, at_once) in STARTERS.items():
     subprocess.run([shell, "-c", in_a_row], env=ENVIRONMENT, input=b"", capture_output=True, check=True)
     print(name, "asked" if select.select([placer.socket], [], [], 0)[0] else "unasked", end=" ", flush=True)
     if not (daemon := os.fork()):
+        ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG
         program_placer.place_programs(placer, None)
     with subprocess.Popen(
         [shell, "-c", at_once], env=ENVIRONMENT, stdin=subprocess.PIPE, stdout=subprocess.PIPE

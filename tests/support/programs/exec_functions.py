@@ -12,6 +12,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from openssi.cluster import stay_tokens
+
 WORDS = ["where", "a b", "it's"]
 WHERE = "/srv/work/where"
 library = ctypes.CDLL(None, use_errno=True)
@@ -30,7 +32,7 @@ Path(shutil.copy("/usr/bin/dash", "setuid")).chmod(0o4755)
 
 DAEMON = "/run/openssi-loadlevel/socket"
 Path(DAEMON).unlink()
-Path(DAEMON).with_name("tokens").unlink()
+stay_tokens.remove_queue()
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(DAEMON)
 

@@ -15,9 +15,9 @@ mkdir -p /run/sshd /run/ssi
 ip link add eth1 type veth peer name eth2
 ip link add out1 type veth peer name out2
 # the second node: a process that does nothing else holds its network and its mounts
-unshare --net --mount --propagation unchanged sleep 7200 &
+unshare --net --ipc --mount --propagation unchanged sleep 7200 &
 other=$!
-two() { nsenter --target "$other" --net --mount --root --wd "$@"; }
+two() { nsenter --target "$other" --net --ipc --mount --root --wd "$@"; }
 until [ "$(readlink "/proc/$other/ns/mnt")" != "$(readlink /proc/self/ns/mnt)" ]; do sleep 0.1; done
 ip link set eth2 netns "$other"
 ip link set out2 netns "$other"

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import guest_groups, load_figures, membership, placement, program_placer
+from openssi.cluster import guest_groups, load_figures, membership, placement, program_placer, stay_tokens
 from openssi.cluster.load_figures import Load
 from openssi.cluster.placement import LoadlevelSettings
 from openssi.commands import loadlevel, where_pid
@@ -68,8 +68,9 @@ Ask = Callable[[int, bytes], bytes]
 
 
 @pytest.fixture
-def ask(tree: Path) -> Iterator[Ask]:
+def ask(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Ask]:
     """A question as loadlevel.c sends it, and the daemon's answer."""
+    monkeypatch.setattr(stay_tokens, "KEY", stay_tokens.KEY + os.getpid())
     placer = program_placer.Placer(tree, 1, 1, print)
     placer.refresh()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as client:
@@ -83,6 +84,7 @@ def ask(tree: Path) -> Iterator[Ask]:
 
         call.placer = placer  # type: ignore[attr-defined]
         yield call
+    stay_tokens.remove_queue()
 
 
 def test_each_job_counts_until_it_ends(ask: Ask) -> None:
@@ -99,12 +101,31 @@ def test_each_job_counts_until_it_ends(ask: Ask) -> None:
     assert ask(-1, b"") == b"0"
 
 
-def test_a_token_that_was_taken_is_a_job_until_the_next_refresh(ask: Ask, tree: Path) -> None:
-    with (tree / program_placer.DIRECTORY / "tokens").open("rb", buffering=0) as pipe:
-        assert pipe.read(100) == bytes(4)
-    assert ask(-1, b"") == b"2"
-    ask.placer.refresh()  # type: ignore[attr-defined]
+def test_a_stolen_token_is_no_job_and_is_replaced_at_the_next_refresh(ask: Ask) -> None:
+    placer: program_placer.Placer = ask.placer  # type: ignore[attr-defined]
+    assert stay_tokens.take_tokens() == [0]
     assert ask(-1, b"") == b"0"
+    placer.renew_tokens()
+    assert stay_tokens.take_tokens() == []  # a program may be starting with it
+    placer.refresh()
+    assert stay_tokens.take_tokens() == [0]
+
+
+def test_a_token_is_a_job_only_with_a_young_process_that_runs(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as job, subprocess.Popen(["true"]) as zombie:
+        os.waitid(os.P_PID, zombie.pid, os.WEXITED | os.WNOWAIT)
+        now = time.clock_gettime(time.CLOCK_BOOTTIME)
+        for later, jobs in ((61, {}), (0, {1: 1})):
+            monkeypatch.setattr(time, "clock_gettime", lambda _, later=later: now + later)
+            assert all(stay_tokens.put_token(user) for user in (2**62, zombie.pid, job.pid))
+            assert ask.placer.count_jobs() == jobs  # type: ignore[attr-defined]
+
+
+def test_a_queue_that_was_filled_with_tokens_is_replaced(ask: Ask) -> None:
+    while stay_tokens.put_token():
+        pass
+    ask.placer.refresh()  # type: ignore[attr-defined]
+    assert stay_tokens.take_tokens() == [0]
 
 
 def test_a_program_with_another_group_than_that_of_the_login_stays(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
