@@ -131,6 +131,14 @@ def test_a_placed_program_runs_here_when_the_node_can_t_be_reached(onnode: Run) 
     assert (result.returncode, result.stdout, result.stderr) == (7, b"input here\n", b"")
 
 
+def test_one_placed_program_at_a_time_opens_the_connection(onnode: Run, tree: Path, tmp_path: Path) -> None:
+    own = _own_directory(tree)
+    own.mkdir(parents=True, exist_ok=True)
+    (tmp_path / "ssh").write_text(f'#!/bin/sh\nflock --nonblock {own}/.onnode-10.0.0.2 true; echo $? >>"$LOG"\n')
+    onnode("--or-here", "2", "true")
+    assert (tmp_path / "calls").read_text().split() == ["1", "0"]  # the command itself runs beside others
+
+
 def test_a_placed_program_runs_here_when_the_login_shell_is_no_posix_shell(
     onnode: Run, tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
