@@ -10,5 +10,5 @@ $(OUT)/beside-libasan.so: $(LIBRARY)
 
 $(LIBRARY): loadlevel.c
 	mkdir -p $(OUT)
-	$(CC) $(CPPFLAGS) $(CFLAGS) -Wall -Wextra -fPIC -fno-tree-loop-distribute-patterns -fvisibility=hidden -shared -nostartfiles $(LDFLAGS) \
-	    -Wl,-z,noseparate-code -Wl,-z,defs -o $@ $<
+	$(CC) $(CPPFLAGS) $(CFLAGS) -Wall -Wextra -fPIC -fvisibility=hidden -shared -nostartfiles $(LDFLAGS) \
+	    -fno-tree-loop-distribute-patterns -fno-delete-null-pointer-checks -Wl,-z,noseparate-code -Wl,-z,defs -o $@ $<

@@ -14,6 +14,7 @@
 #include <spawn.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
 #include <sys/msg.h>
@@ -189,6 +190,20 @@ static int has_odd_name(const char *variable) {
     return *at != '=' || at == variable;
 }
 
+/* True if this process, or the environment ``env`` that it gives, keeps any command here. */
+static int is_bound(int search, list env) {
+    const char *service = find_variable(env, "SYSTEMD_EXEC_PID="), *started = (const char *)getauxval(AT_EXECFN);
+    const char *own_path = find_variable(environ, "PATH="), *given_path = find_variable(env, "PATH=");
+    if (getuid() != geteuid() || getgid() != getegid()) return 1; /* onnode would take up the real ones again */
+    if (find_variable(env, "NOTIFY_SOCKET=") || (service && atoi(service) == getpid())) return 1;
+    /* #!/usr/bin/env: the script has its node already */
+    if (started && equal(program_invocation_short_name, "env") && !equal(last_part(started), "env")) return 1;
+    if (search && !equal(own_path ? own_path : "", given_path ? given_path : "")) return 1; /* onnode would search the other one */
+    while (env && *env)
+        if (has_odd_name(*env++)) return 1;
+    return 0;
+}
+
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
 struct message {
     int pid; /* of a job that is started; ASK_EXEC: the sender becomes the job; ASK_SPAWN: its number follows */
@@ -228,15 +243,14 @@ static int take_token(long own) {
     return -1;
 }
 
-/* A command runs here as it is, here without the mark, here with it, or with it on another node. */
-enum { UNCHANGED, UNMARKED, HERE, THERE };
+/* A command runs here as it is, here with the mark, or with it on another node. */
+enum { UNCHANGED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
     char path[1024];
     if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
-    while (env && *env)
-        if (has_odd_name(*env++)) return HERE;
+    if (is_bound(search, env)) return HERE;
     if (!strchr(file, '/') || !can_move(file, argv, table) || !send_message(message)) return HERE;
     if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
     strcpy(message->node, "0");
@@ -247,11 +261,12 @@ static __attribute__((noinline)) int ask_place(const char *file, int search, lis
 /* Decide where ``file`` runs, which is searched in PATH with ``search``. For THERE ``message`` has the node.
  * If ``tokens`` is set to a queue, the caller returns a token to it. */
 static int choose_place(const char *file, int search, list argv, list env, struct message *message, int *tokens) {
+    if (!file) return UNCHANGED;
     const char *mark = find_variable(env, MARK), *self = program_invocation_short_name;
     int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC), executes = message->pid == ASK_EXEC, place = HERE;
-    /* The first three are onnode's marks: on the command of a caller that is not levelled, and of one that is, on another node or this one. */
+    /* The first three are onnode's marks: on all that a caller starts who is not levelled; on the command of one who is, there or here. */
     if (mark && equal(mark, "sent")) {
-        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNMARKED;
+        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNCHANGED;
     } else if (mark && (equal(mark, "guest") || equal(mark, "here"))) { /* also without a table: a node that places nothing has guests */
         struct message arrival = {getpid(), "0"};
         if (*mark == 'g') strcpy(arrival.node, mark);
@@ -265,13 +280,13 @@ static int choose_place(const char *file, int search, list argv, list env, struc
     return !place || (place == HERE && mark && equal(mark, "1")) || getauxval(AT_SECURE) ? UNCHANGED : place;
 }
 
-/* Copy the environment to ``marked``, which has room for two more, with the mark that ``place`` needs.
+/* Copy the environment to ``marked``, which has room for two more, with the mark.
  * A listed program has it from the beginning: the C library's system() and popen() pass these functions by. */
-static list set_mark(list env, int place, char **marked) {
+static list set_mark(list env, char **marked) {
     char **end = marked;
     for (; env && *env; env++)
         if (!after(*env, MARK)) *end++ = *env;
-    end[0] = place == UNMARKED ? 0 : (char *)MARK "1";
+    end[0] = (char *)MARK "1";
     end[1] = 0;
     return marked;
 }
@@ -312,7 +327,7 @@ static int execute(const char *file, int search, const struct opened *opened, li
     int tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens);
     if (tokens >= 0) return_token(tokens, KERNEL(getpid));
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
-    if (place) env = set_mark(env, place, marked);
+    if (place) env = set_mark(env, marked);
     /* returns if there is no onnode */
     if (place == THERE) KERNEL(execve, ONNODE, set_command(file, argv, env, message.node, there), env);
     if (opened) return (int)syscall(SYS_execveat, opened->directory, opened->path, argv, env, opened->flags);
@@ -380,7 +395,7 @@ static int spawn(int search, pid_t *pid, const char *file, const posix_spawn_fil
     spawner *next = found[search];
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
     pid = pid ? pid : &own;
-    if (place) env = set_mark(env, place, marked);
+    if (place) env = set_mark(env, marked);
     if (place == THERE) failed = next(pid, ONNODE, actions, attributes, set_command(file, argv, env, message.node, there), env);
     if (failed) failed = next(pid, file, actions, attributes, argv, env);
     if (tokens >= 0) return_token(tokens, failed ? 0 : *pid);

@@ -128,7 +128,7 @@ def test_a_listed_program_is_placed_unless_it_is_sent_to_a_node(members: Members
         members.until("wc -l </run/jobs", r"^9$", BOOT_S)
         assert set(re.findall(r"ON=(\d)", members.ok("cat /run/jobs"))) == set(nodes)
     members.until("cat /sys/fs/cgroup/openssi-guests.service/user-0/job-*/cgroup.procs", r"^\d+$", BOOT_S, on=3)
-    members.ok("cd && onall pkill --full --exact 'sleep 9999' && ! onnode 2 printenv OPENSSI_LOADLEVEL")
+    members.ok("cd && onall pkill --full --exact 'sleep 9999'")
 
 
 def test_all_nodes_serve_udp_and_ssh_at_the_cvip(members: Members, client: OutsideClient) -> None:

@@ -85,3 +85,8 @@ def test_a_program_is_found_as_the_c_library_finds_it(library: Path, tmp_path: P
     for words in commands:
         argv = ["env", "-C", str(tmp_path), *words]
         assert run.run_status(argv, env={"LD_PRELOAD": str(library)}) == run.run_status(argv), words
+
+
+def test_an_exec_of_no_file_fails_as_without_the_library(library: Path) -> None:
+    argv = [sys.executable, "-c", "import ctypes; print(ctypes.CDLL(None).execv(None, None))"]
+    assert run.output(argv, env={"LD_PRELOAD": str(library), "OPENSSI_LOADLEVEL": "sent"}) == b"-1\n"

@@ -6,6 +6,7 @@ import contextlib
 import os
 import pwd
 import select
+import signal
 import socket
 import struct
 import time
@@ -162,6 +163,12 @@ class Placer:
         os.close(fd)
         del self.jobs[fd]
         self.renew_tokens()
+
+
+def limit_lingering() -> None:
+    """Interrupt this process four times a second: any user can send it a socket that takes hours to close (SO_LINGER), unless a signal comes."""
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.setitimer(signal.ITIMER_REAL, 0.25, 0.25)
 
 
 def place_programs(placer: Placer, seconds: float | None) -> None:

@@ -25,5 +25,6 @@ def main(argv: Sequence[str]) -> int:
     program_placer.write_default_list(root)
     init_node = configuration.load_cluster(root).init_node.number
     placer = program_placer.Placer(root, number, init_node, partial(print, file=sys.stderr, flush=True))
+    program_placer.limit_lingering()
     program_placer.place_programs(placer, None)
     return 0

@@ -34,11 +34,16 @@ table = [
 (DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(str(DIRECTORY / "socket"))
+(DIRECTORY / "socket").chmod(0o666)
 # C's system() starts a shell past the library
 SYSTEM = ["-c", "import os, shlex, sys; os.system(shlex.join(sys.argv[1:]))"]
 for program in ("bash-ll", "other"):
     Path("/run", program).symlink_to(Path(sys.executable).resolve())
 Path("/run/render").symlink_to("/usr/bin/true")
+Path("/run/script").write_text("#!/usr/bin/env perl\n")
+Path("/run/script").chmod(0o755)
+OTHER_PATH = "import os; os.posix_spawnp('perl', ['perl'], {**os.environ, 'PATH': '/bin'}); os.wait()"
+OTHER_USER = "import os; os.seteuid(65534); os.execv('/usr/bin/perl', ['perl'])"
 HELPERS = Path("/run/lib/apt/methods")
 HELPERS.mkdir(parents=True)
 (HELPERS / "perl").symlink_to("/usr/bin/perl")
@@ -72,6 +77,12 @@ CASES = {
     "sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/render"], "x", ""),
     "child_of_sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/bash-ll", *SYSTEM], "x", ""),
     "child_of_sent": ("/", ["env", "OPENSSI_LOADLEVEL=sent"], "x", ""),
+    "sent_with_a_wrapper": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "nice", "/run/render"], "x", ""),
+    "interpreter": ("/", ["/run/script"], "x", ""),
+    "other_path": ("/", [sys.executable, "-c", OTHER_PATH], "x", ""),
+    "other_effective_user": ("/", [sys.executable, "-c", OTHER_USER], "x", ""),
+    "notifying_service": ("/", [], "x", "NOTIFY_SOCKET"),
+    "main_process": ("/", ["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec perl"], "x", ""),
     "guest_without_table": ("/", ["env", "OPENSSI_LOADLEVEL=guest", "true"], "x", ""),
 }
 for name, (directory, before, word, variable) in CASES.items():

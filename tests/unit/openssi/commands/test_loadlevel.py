@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import multiprocessing
 import os
 import pwd
 import resource
 import socket
+import struct
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.waiting import PATIENCE_S
 
 from openssi.cluster import guest_groups, load_figures, membership, placement, program_placer, stay_tokens
 from openssi.cluster.load_figures import Load
@@ -196,6 +199,23 @@ def test_what_is_no_message_is_ignored(ask: Ask, tree: Path) -> None:
         client.sendto(program_placer._MESSAGE.pack(-1, b""), str(tree / program_placer.DIRECTORY / "socket"))
         placer.answer()
     assert not placer.jobs
+
+
+def test_a_socket_that_lingers_does_not_hold_the_daemon(ask: Ask, tree: Path) -> None:
+    def answer() -> None:
+        program_placer.limit_lingering()
+        ask.placer.answer()  # type: ignore[attr-defined]
+
+    with socket.create_server(("127.0.0.1", 0)) as deaf, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as client:
+        client.connect(str(tree / program_placer.DIRECTORY / "socket"))
+        with socket.create_connection(deaf.getsockname()) as lingering:
+            lingering.send(bytes(2**24), socket.MSG_DONTWAIT)
+            lingering.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("2i", 1, 86400))
+            socket.send_fds(client, [b"x"], [lingering.fileno()])
+        daemon = multiprocessing.get_context("fork").Process(target=answer, daemon=True)
+        daemon.start()
+        daemon.join(PATIENCE_S)
+        assert daemon.exitcode == 0
 
 
 def test_jobs_beyond_the_limit_are_not_counted(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
