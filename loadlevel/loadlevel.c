@@ -9,7 +9,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <link.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -249,8 +248,8 @@ enum { UNCHANGED, HERE, THERE };
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
     char path[1024];
-    if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
     if (is_bound(search, env)) return HERE;
+    if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
     if (!strchr(file, '/') || !can_move(file, argv, table) || !send_message(message)) return HERE;
     if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
     strcpy(message->node, "0");

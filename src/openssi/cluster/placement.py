@@ -141,8 +141,14 @@ def choose_node(own: int, loads: Mapping[int, Load], jobs: Mapping[int, int], re
     """
     if own not in loads or loads[own].pressure is None:
         return own
+
+    def burden(load: Load) -> tuple[float, bool, float, int]:
+        running = jobs.get(load.number, 0)
+        waiting = max(0, running + 1 - load.cpus) / load.cpus
+        return round(waiting + (load.pressure or 0.0), 1), load.number != own, running / load.cpus, load.number
+
     able = [load for load in loads.values() if load.pressure is not None and load.number not in refuse]
-    return min([loads[own], *able], key=lambda load: _burden(load, jobs.get(load.number, 0), own)).number
+    return min([loads[own], *able], key=burden).number
 
 
 def count_staying(
@@ -158,8 +164,3 @@ def count_staying(
         return choose_node(own, both, {**jobs, own: jobs.get(own, 0) + more}) != own
 
     return bisect_left(range(most), True, key=leaves)
-
-
-def _burden(load: Load, running: int, own: int) -> tuple[float, bool, float, int]:
-    waiting = max(0, running + 1 - load.cpus) / load.cpus
-    return round(waiting + (load.pressure or 0.0), 1), load.number != own, running / load.cpus, load.number
