@@ -9,6 +9,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <link.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -25,8 +26,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define PROGRAMS "/run/openssi-loadlevel/programs"
-#define SOCKET "/run/openssi-loadlevel/socket"
+#define DIRECTORY "/run/openssi-loadlevel/"
+#define PROGRAMS DIRECTORY "programs"
+#define SOCKET DIRECTORY "socket"
 #define TOKENS 0x5353494c /* the key of a message queue: see stay_tokens.py */
 #define ONNODE "/usr/bin/onnode"
 #define MARK "OPENSSI_LOADLEVEL=" /* in the environment of all that a listed program starts */
@@ -92,6 +94,19 @@ static int names_directory(const char *word, const char *directory) {
 /* The first letters of the lines of PROGRAMS, in their order. */
 enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=' };
 
+/* True if PROGRAMS has a line of LEVELS or STAYS for ``name``. Each is a file beside it, too: one call finds that. */
+static int is_named(char sign, const char *name) {
+    char path[sizeof DIRECTORY + NAME_MAX], *end = path;
+    for (const char *at = DIRECTORY; *at;) *end++ = *at++;
+    for (*end++ = sign; *name && end < path + sizeof path - 1;) *end++ = *name++;
+    *end = 0;
+#ifdef SYS_access /* the call with which the dynamic linker begins: each filter allows it */
+    return !*name && !KERNEL(access, path, F_OK);
+#else
+    return !*name && !KERNEL(faccessat, AT_FDCWD, path, F_OK);
+#endif
+}
+
 /* True if the open file ``table`` has a line of ``sign`` for one of ``words``; several words only for OWN_DIRECTORY.
  * It is read in parts, each from a line's end to a line's end: to map it takes longer. */
 static __attribute__((noinline)) int listed(int table, char sign, list words) {
@@ -111,11 +126,10 @@ static __attribute__((noinline)) int listed(int table, char sign, list words) {
             part[i] = '\n';
         }
         if (length < (long)sizeof part || !last) break;
-        if (part[last + 1] == STAYS && (sign == LEVELS || sign == OWN_DIRECTORY)) break;
+        if (part[last + 1] == STAYS && sign == OWN_DIRECTORY) break;
     }
     return 0;
 }
-#define WORD(word) ((char *[]){(char *)(word), 0})
 
 /* Write ``name`` in the first of ``directories``, as PATH has them, to ``path``, or "" if that is empty or too long.
  * Returns the other directories; null after the last. */
@@ -138,24 +152,23 @@ static int find_program(const char *name, list env, char *path, size_t size) {
     return 0;
 }
 
-/* True if the command is bound to this node, by what is seen without a look at any other file than ``table``. */
-static int must_stay(const char *file, list argv, list env, int table) {
-    /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
-    for (; env && *env; env++)
-        if (after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") || after(*env, "DPKG_FRONTEND_LOCKED=")) return 1;
+/* True if the command is no job of its own and stays here, by what is seen at once. */
+static int must_stay(const char *file, list argv) {
     size_t number = count(argv);
     if (!number || number > WORDS || !equal(last_part(argv[0]), last_part(file))) return 1;
-    if (listed(table, STAYS, WORD(last_part(file))) || listed(table, OWN_DIRECTORY, argv + 1)) return 1;
-    /* its confinement would not go with it */
-    return KERNEL(prctl, PR_GET_NO_NEW_PRIVS) || KERNEL(prctl, PR_GET_SECCOMP);
+    while (*++argv)
+        if (names_directory(*argv, "/tmp")) return 1; /* as the passes of a compiler do */
+    /* a filter for system calls would not go with it, and may forbid those for a token */
+    return is_named(STAYS, last_part(file)) || KERNEL(prctl, PR_GET_SECCOMP);
 }
 
 /* True if a command that has passed must_stay() would do on another node what it does here. */
 static int can_move(const char *path, list argv, int table) {
     char directory[1024], network[64] = "";
     struct stat file;
+    if (listed(table, OWN_DIRECTORY, argv + 1)) return 0;
     /* from another network namespace the daemon's answer would not come back */
-    if (readlink("/proc/self/ns/net", network, sizeof network - 1) <= 0 || !listed(table, NETWORK, WORD(network))) return 0;
+    if (readlink("/proc/self/ns/net", network, sizeof network - 1) <= 0 || !listed(table, NETWORK, (char *[]){network, 0})) return 0;
     if (strstr(path, "/sbin/") || strstr(path, "/lib/apt/")) return 0; /* apt's helpers share its locks and its cache */
     if (!getcwd(directory, sizeof directory) || listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0})) return 0;
     if (stat(path, &file) || !S_ISREG(file.st_mode) || file.st_mode & (S_ISUID | S_ISGID) || access(path, X_OK)) return 0;
@@ -198,9 +211,11 @@ static int is_bound(int search, list env) {
     /* #!/usr/bin/env: the script has its node already */
     if (started && equal(program_invocation_short_name, "env") && !equal(last_part(started), "env")) return 1;
     if (search && !equal(own_path ? own_path : "", given_path ? given_path : "")) return 1; /* onnode would search the other one */
-    while (env && *env)
-        if (has_odd_name(*env++)) return 1;
-    return 0;
+    /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
+    for (; env && *env; env++)
+        if (has_odd_name(*env) || after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") || after(*env, "DPKG_FRONTEND_LOCKED="))
+            return 1;
+    return KERNEL(prctl, PR_GET_NO_NEW_PRIVS);
 }
 
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
@@ -232,12 +247,12 @@ static int send_message(struct message *message) {
 /* Put a token back into the queue ``tokens``, with the number of the process that has used it, or 0. */
 static void return_token(int tokens, long user) { KERNEL(msgsnd, tokens, &(long){user + 1}, 0, IPC_NOWAIT); }
 
-/* Take a token, the daemon's answer "here" in advance; return its queue, or -1 if none is free. One that the process ``own`` has used is free. */
-static int take_token(long own) {
+/* Take a token, the daemon's answer "here" in advance; return its queue, or -1 if none is free. Who ``executes`` may use its own again. */
+static int take_token(int executes) {
     long type = 0, tokens = KERNEL(msgget, TOKENS, 0);
     if (tokens < 0 || KERNEL(msgrcv, tokens, &type, 0, 0, IPC_NOWAIT | MSG_NOERROR) < 0) return -1;
     long user = type - 1;
-    if (!user || user == own || KERNEL(getpgid, user) < 0) return tokens;
+    if (!user || KERNEL(getpgid, user) < 0 || (executes && user == KERNEL(getpid))) return tokens;
     return_token(tokens, user); /* it still runs */
     return -1;
 }
@@ -262,20 +277,21 @@ static __attribute__((noinline)) int ask_place(const char *file, int search, lis
 static int choose_place(const char *file, int search, list argv, list env, struct message *message, int *tokens) {
     if (!file) return UNCHANGED;
     const char *mark = find_variable(env, MARK), *self = program_invocation_short_name;
-    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC), executes = message->pid == ASK_EXEC, place = HERE;
+    int executes = message->pid == ASK_EXEC, place = HERE;
     /* The first three are onnode's marks: on all that a caller starts who is not levelled; on the command of one who is, there or here. */
     if (mark && equal(mark, "sent")) {
-        place = listed(table, LEVELS, WORD(last_part(file))) ? HERE : UNCHANGED;
+        place = is_named(LEVELS, last_part(file)) ? HERE : UNCHANGED;
     } else if (mark && (equal(mark, "guest") || equal(mark, "here"))) { /* also without a table: a node that places nothing has guests */
         struct message arrival = {getpid(), "0"};
         if (*mark == 'g') strcpy(arrival.node, mark);
         if (executes && !getauxval(AT_SECURE)) send_message(&arrival);
-    } else if (table < 0 || !(mark || listed(table, LEVELS, WORD(self + (*self == '-'))) || listed(table, LEVELS, WORD(last_part(file))))) {
+    } else if (!(mark || is_named(LEVELS, self + (*self == '-')) || is_named(LEVELS, last_part(file)))) {
         place = UNCHANGED;
-    } else if (!must_stay(file, argv, env, table) && (*tokens = take_token(executes ? KERNEL(getpid) : 0)) < 0 && !getauxval(AT_SECURE)) {
-        place = ask_place(file, search, argv, env, table, message);
+    } else if (!must_stay(file, argv) && (*tokens = take_token(executes)) < 0) {
+        int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
+        if (table >= 0 && !getauxval(AT_SECURE)) place = ask_place(file, search, argv, env, table, message);
+        if (table >= 0) KERNEL(close, table);
     }
-    if (table >= 0) KERNEL(close, table);
     return !place || (place == HERE && mark && equal(mark, "1")) || getauxval(AT_SECURE) ? UNCHANGED : place;
 }
 

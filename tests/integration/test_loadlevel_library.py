@@ -42,6 +42,7 @@ def test_only_a_command_that_would_do_the_same_elsewhere_may_leave(library: Path
         b"similar_name",
         b"system_of_listed",
         b"listed",
+        b"longest_name",
         b"child_of_sent_listed",
         b"guest_without_table",
     ]

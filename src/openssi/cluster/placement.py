@@ -28,7 +28,7 @@ _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - onl
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
 _MOUNT_BYTES = {2: 1024, 1: 4096}  # of the table, for the mounts below one directory, by its depth
 _LONGEST_LINE = 1024  # bytes; the library reads little more at a time
-_LARGEST = 16383  # bytes of the table: the library searches it at each exec
+_LARGEST = 16383  # bytes of the table: the library searches it before each question
 
 
 @dataclass(frozen=True)

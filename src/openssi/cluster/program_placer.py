@@ -33,6 +33,21 @@ def write_default_list(root: Path) -> None:
         files.write_file(root / placement.LIST, (root / placement.DEFAULT_LIST).read_text())
 
 
+def write_program_table(directory: Path, text: str) -> None:
+    """Write the table ``text`` for the library, and an empty file for each line that names a program; without a text, remove all."""
+    names = {line for line in text.split("\n") if line.startswith(("+", "-")) and "/" not in line and "\0" not in line}
+    present = {entry.name for entry in os.scandir(directory) if entry.name[0] in "+-"}
+    # In this order no program is placed while those that stay are unknown.
+    for name in names - present:
+        (directory / name).touch()
+    if text:
+        files.write_if_changed(directory / "programs", os.fsencode(text))
+    else:
+        (directory / "programs").unlink(missing_ok=True)
+    for name in present - names:
+        (directory / name).unlink()
+
+
 class Placer:
     """The programs that were started on node ``number`` and still run, and the settings and loads of now.
 
@@ -64,7 +79,6 @@ class Placer:
     def refresh(self) -> None:
         """Read loads and settings again, and write the table of programs; without a table every program runs where it is started."""
         self.due = time.monotonic() + _PERIOD_S
-        table = self.root / DIRECTORY / "programs"
         guest_groups.remove_empty_groups(self.root)
         with contextlib.suppress(Error):  # without the membership the loads alone count
             members = membership.read_members(self.root)
@@ -76,16 +90,14 @@ class Placer:
             text = ""
             if self.settings.levels(self.number):
                 text = placement.read_program_table(self.root, self.settings, self.init_node)
-            if text:
-                files.write_if_changed(table, os.fsencode(text))
+            write_program_table(self.root / DIRECTORY, text)
             complaint = ""
         except (Error, OSError) as problem:
-            text, complaint = "", str(problem)
+            write_program_table(self.root / DIRECTORY, "")
+            complaint = str(problem)
         if complaint and complaint != self.complaint:
             self.say(f"error: {complaint}; until then no program is placed")
         self.complaint = complaint
-        if not text:
-            table.unlink(missing_ok=True)
         self.lent = 0  # a program may have been killed with one in its hand
         self.renew_tokens()
 

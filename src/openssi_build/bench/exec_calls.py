@@ -25,6 +25,7 @@ from openssi.core import run
 
 _BENCH = Path(__file__).parent
 _PROGRAMS = Path("/", program_placer.DIRECTORY, "programs")
+_CALLERS = 20  # each has its stack and its libraries at other addresses, which decides on a page fault or two
 # It notes the address at which sshd was reached, and ends when all have.
 _JOB = """#!/bin/sh
 unset OPENSSI_LOADLEVEL # all nodes have one daemon here, which would count its programs as guests
@@ -54,13 +55,14 @@ def start_daemon(*pressures: float) -> int:
 
 def measure_calls(times: int, cases: dict[str, tuple[str, dict[str, str]]]) -> dict[str, float]:
     """Return the time that the library adds to each function, for each program with its further variables."""
-    figures = {}
-    for reason, (name, variables) in cases.items():
+    figures: dict[str, list[float]] = {}
+    for reason, (name, variables) in [*cases.items()] * _CALLERS:
         environment = {**os.environ, **variables, "PATH": f"/usr/local/bin:{_BENCH}"}
         for function in ("execve", "execvp", "posix_spawn"):
-            words = [function, str(times), str(_BENCH / name), "-c", "-o", "one.o", "src/one.c"]
-            figures[f"{function}, {reason}"] = float(run.output([_BENCH / "exec_pairs", *words], env=environment))
-    return figures
+            words = [function, str(times // _CALLERS), str(_BENCH / name), "-I/opt", "-o", "one.o", "src/one.c"]
+            more = float(run.output([_BENCH / "exec_pairs", *words], env=environment))
+            figures.setdefault(f"{function}, {reason}", []).append(more)
+    return {case: statistics.mean(values) for case, values in figures.items()}
 
 
 def measure_placed(times: int) -> list[float]:

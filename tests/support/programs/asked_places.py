@@ -15,14 +15,15 @@ LIBRARY = sys.argv[1]
 DIRECTORY = Path("/run/openssi-loadlevel")
 subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
 DIRECTORY.mkdir()
-# "+bash-ll" lies across the end of the first part that the library reads
+LONGEST = "x" * 254
+# "@/var/tmp" lies across the end of the first part that the library reads
 table = [
-    f"+{'x' * 1000}",
-    f"+{'y' * 270}",
+    f"+{LONGEST}",
     "+bash-ll",
     "+render",
-    "@/tmp",
+    f"@/{'y' * 998}",
     "@/var/tmp",
+    "@/tmp",
     *(f"@/media/{number}" for number in range(200)),
     "@/scratch",
     *(f"-perl{number}" for number in range(200)),
@@ -32,6 +33,9 @@ table = [
     f"={Path('/proc/self/ns/net').readlink()}",
 ]
 (DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")
+for line in table:
+    if line[0] in "+-":
+        (DIRECTORY / line).touch()
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(str(DIRECTORY / "socket"))
 (DIRECTORY / "socket").chmod(0o666)
@@ -39,7 +43,8 @@ daemon.bind(str(DIRECTORY / "socket"))
 SYSTEM = ["-c", "import os, shlex, sys; os.system(shlex.join(sys.argv[1:]))"]
 for program in ("bash-ll", "other"):
     Path("/run", program).symlink_to(Path(sys.executable).resolve())
-Path("/run/render").symlink_to("/usr/bin/true")
+for program in ("render", LONGEST, f"{LONGEST}x"):
+    Path("/run", program).symlink_to("/usr/bin/true")
 Path("/run/script").write_text("#!/usr/bin/env perl\n")
 Path("/run/script").chmod(0o755)
 OTHER_PATH = "import os; os.posix_spawnp('perl', ['perl'], {**os.environ, 'PATH': '/bin'}); os.wait()"
@@ -74,6 +79,8 @@ CASES = {
     "system_of_listed": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/bash-ll", *SYSTEM], "x", ""),
     "system_of_other": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/other", *SYSTEM], "x", ""),
     "listed": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", "/run/render"], "x", ""),
+    "longest_name": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", f"/run/{LONGEST}"], "x", ""),
+    "longer_name": ("/", ["env", "-u", "OPENSSI_LOADLEVEL", f"/run/{LONGEST}x"], "x", ""),
     "sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/render"], "x", ""),
     "child_of_sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/bash-ll", *SYSTEM], "x", ""),
     "child_of_sent": ("/", ["env", "OPENSSI_LOADLEVEL=sent"], "x", ""),

@@ -225,16 +225,23 @@ def test_jobs_beyond_the_limit_are_not_counted(ask: Ask, monkeypatch: pytest.Mon
     assert list(ask.placer.jobs.values()) == [(2, os.getpid())]  # type: ignore[attr-defined]
 
 
+def test_the_files_of_names_follow_the_table(tmp_path: Path) -> None:
+    program_placer.write_program_table(tmp_path, "\n+old\n-ls\n")
+    program_placer.write_program_table(tmp_path, "\n+new\n@/tmp\n-ls\n-../x\n-a\0b\n=net:[1]\n")
+    assert {path.name for path in tmp_path.iterdir()} == {"programs", "+new", "-ls"}
+
+
 def test_without_a_list_there_is_no_table_and_one_complaint(
     tree: Path, ask: Ask, capfd: pytest.CaptureFixture[str]
 ) -> None:
     placer: program_placer.Placer = ask.placer  # type: ignore[attr-defined]
     table = tree / program_placer.DIRECTORY / "programs"
     assert table.read_text().startswith("\n+bash-ll\n@/tmp\n")
+    assert table.with_name("+bash-ll").exists()
     (tree / placement.LIST).unlink()
     placer.refresh()
     placer.refresh()
-    assert not table.exists()
+    assert [path.name for path in table.parent.iterdir()] == ["socket"]
     [line] = capfd.readouterr().out.splitlines()
     assert "loadlevellist: No such file" in line
     (tree / placement.LIST).write_text("bash-ll\n")
