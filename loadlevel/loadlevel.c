@@ -166,7 +166,8 @@ static int must_stay(const char *file, list argv) {
 static int can_move(const char *path, list argv, int table) {
     char directory[1024], network[64] = "";
     struct stat file;
-    if (listed(table, OWN_DIRECTORY, argv + 1)) return 0;
+    /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */
+    if (listed(table, STAYS, (char *[]){last_part(path), 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
     /* from another network namespace the daemon's answer would not come back */
     if (readlink("/proc/self/ns/net", network, sizeof network - 1) <= 0 || !listed(table, NETWORK, (char *[]){network, 0})) return 0;
     if (strstr(path, "/sbin/") || strstr(path, "/lib/apt/")) return 0; /* apt's helpers share its locks and its cache */

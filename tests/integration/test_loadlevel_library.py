@@ -56,7 +56,7 @@ def _run_beside_others(*words: str | Path) -> bytes:
 def test_a_program_that_is_not_levelled_needs_no_larger_stack(library: Path, tmp_path: Path) -> None:
     program = tmp_path / "small_stack"
     run.run(["cc", "-o", program, _PROGRAMS / "small_stack.c"], timeout=PATIENCE_S)
-    table = 'mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && printf "\\n+bash-ll\\n" >/run/openssi-loadlevel/programs'
+    table = "mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && touch /run/openssi-loadlevel/+bash-ll"
     script = f'{table} && LD_PRELOAD="$0" exec "$1"'
     assert _run_beside_others("sh", "-c", script, library, program) == b"reported\n"
 

@@ -30,11 +30,12 @@ table = [
     "-bash-ll",
     "-sh",
     "-true",
+    "-uname",
     f"={Path('/proc/self/ns/net').readlink()}",
 ]
 (DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")
 for line in table:
-    if line[0] in "+-":
+    if line[0] in "+-" and line != "-uname":
         (DIRECTORY / line).touch()
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(str(DIRECTORY / "socket"))
@@ -85,6 +86,7 @@ CASES = {
     "child_of_sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/bash-ll", *SYSTEM], "x", ""),
     "child_of_sent": ("/", ["env", "OPENSSI_LOADLEVEL=sent"], "x", ""),
     "sent_with_a_wrapper": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "nice", "/run/render"], "x", ""),
+    "in_the_table_alone": ("/", ["sh", "-c", "uname >/dev/null"], "x", ""),
     "interpreter": ("/", ["/run/script"], "x", ""),
     "other_path": ("/", [sys.executable, "-c", OTHER_PATH], "x", ""),
     "other_effective_user": ("/", [sys.executable, "-c", OTHER_USER], "x", ""),
