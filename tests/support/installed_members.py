@@ -60,6 +60,8 @@ class Members(Tour):
 
     def add_machine(self, number: int) -> None:
         """Start machine ``number`` from its card, and make it a node."""
+        # A card asks for some seconds only, and the root may just have moved.
+        self.until("onnode init ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S)
         self.meet(number, self.command(number, "card"))
         self.add(number)
         self.lab.machines[number].wait(PROMPT, BOOT_S)

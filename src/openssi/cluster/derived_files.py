@@ -190,7 +190,7 @@ def boot_network(cluster: Cluster) -> Network:
         raise Error(f"/{SETTINGS}: expected interface and pool", hint="ssi-create writes them")
     return Network(
         interface=settings.interface,
-        address=cluster.init_node.ip,
+        address=cluster.service_address,  # boot entries stay true when another node becomes the init node
         prefix=cluster.interconnect.prefixlen,
         service=cluster.service_address,
         first=settings.pool[0],

@@ -221,7 +221,7 @@ def _check_ports(cluster: Cluster) -> Iterator[Problem]:
         list_sockets(), cluster.settings.interface, [address, cluster.service_address]
     ):
         if port in _SERVERS and program not in (KERNEL, *_SERVERS[port]):
-            yield port_problem(port, program, address)
+            yield port_problem(port, program, f"{address} and {cluster.service_address}")
 
 
 def list_sockets() -> str:

@@ -12,6 +12,7 @@ from support.tools import ROOT
 from openssi.cluster import (
     boot_services,
     configuration,
+    derived_files,
     failover,
     failover_engine,
     failover_settings,
@@ -97,6 +98,13 @@ def test_the_engine_keeps_the_root_from_the_witness_and_waits_until_a_lost_node_
     options = {pair.get("name"): pair.get("value") for pair in tree.iter("nvpair")}
     assert options["stonith-watchdog-timeout"] == "14s"
     assert (options["device"], options["address"]) == (DISK, cluster.service_address)
+
+
+def test_the_boot_servers_need_no_new_settings_when_the_root_has_moved(cluster: Cluster) -> None:
+    before = derived_files.boot_network(cluster)
+    (cluster.root / configuration.INITNODE).write_text("2\n")
+    assert cluster.init_node.number == 2
+    assert derived_files.boot_network(cluster) == before
 
 
 def test_the_engine_takes_the_disk_from_a_lost_node_before_it_waits_for_the_watchdog(cluster: Cluster) -> None:
