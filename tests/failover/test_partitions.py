@@ -1,8 +1,9 @@
-"""Each member is cut off, and each pair of members from each other, with watchdogs or boards: the other two go on, and no write is lost."""
+"""Each member is cut off, and each pair of members from each other, with watchdogs or boards: the other two go on, and no write or lock is lost."""
 
 from __future__ import annotations
 
 import itertools
+import time
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -35,8 +36,11 @@ def play_partition(watch: Watch, switch: FaultySwitch, pairs: list[tuple[str, st
     lab, before = watch.members.lab, watch.resets
     server = find_server(lab)
     numbers = dict(zip(ROLES, (server, 3 - server, 3), strict=True))
+    watch.hold_locks()
+    begin = time.monotonic()
     switch.cuts = [{numbers[role] for role in pair} for pair in pairs]
     watch.until(lambda: watch.resets > before, f"a reset after {switch.cuts}")
+    print(f"{pairs}: the first reset after {time.monotonic() - begin:.1f} s", flush=True)
     watch.wait_for_writers(2)
     watch.until(lambda: all("the engine runs" in machine.text for machine in lab.machines.values()), "all engines")
     watch.pass_time(MEETING_S)
@@ -70,8 +74,9 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         watch.wait_for_all()
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
-        for pair in PAIRS:
+        for pair in PAIRS:  # this fails when corosync takes longer than the lease: README.hardmounts, Limits
             play_partition(watch, switch, [pair])
-        # This fails if a node had the lock when it lost its server alone: README.hardmounts, Limits.
+        lost = [machine for machine in watch.locks if not machine.running]
+        watch.until(lambda: watch.list_former_holders() == lost, "the locks of the machines that were reset")
         written = switch_all_off(lab)
     lost_server.check_root(disk, written)

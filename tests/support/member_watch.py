@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from openssi.core.qemu import Machine
 from openssi_build.lab.small_members import SmallMembers
 from support.member_consoles import SETTLED, ask_engine, find_server, list_servers
 from support.waiting import eventually
+
+_FLOCK = "/lib/ld --library-path /lib /lib/flock"
+_TRY_LOCKS = (
+    f'while sleep 1; do for file in /held-*; do {_FLOCK} -n $file rm $file && echo "<5>FREE $file."; done; done'
+)
 
 
 @dataclass
@@ -17,6 +23,7 @@ class Watch:
 
     members: SmallMembers
     resets: int = 0
+    locks: dict[Machine, str] = field(default_factory=dict)
 
     def until(self, condition: Callable[[], bool], event: str) -> None:
         """Wait for ``condition``; meanwhile each machine that is off is switched on."""
@@ -25,6 +32,8 @@ class Watch:
         def look() -> bool:
             servers = list_servers(lab)
             assert len(servers) < 2, f"nodes {servers} serve the root at once"
+            twice = [machine.name for machine in self.list_former_holders() if machine.running]
+            assert not twice, f"the lock of {twice} was given to another node while they run"
             for number in self.members.numbers:
                 if number not in lab.machines or not lab.machines[number].running:
                     self.resets += number in lab.machines
@@ -32,6 +41,19 @@ class Watch:
             return condition()
 
         eventually(look, event, every=0.2)
+
+    def hold_locks(self) -> None:
+        """Let each machine lock a file for the rest of its life, and try those of the others."""
+        for machine in set(self.members.lab.machines.values()) - set(self.locks):
+            file = self.locks[machine] = f"/held-{len(self.locks)}"
+            machine.send(f"start exec 7>/{machine.name}; {_FLOCK} 7 && mv /{machine.name} {file} && ")
+            machine.send(f"echo '<5>HOLDS' && {_TRY_LOCKS}\n")
+        self.until(lambda: all("] HOLDS" in machine.text for machine in self.locks), "a lock of each node")
+
+    def list_former_holders(self) -> list[Machine]:
+        """Return the machines whose lock of hold_locks() somebody else has got."""
+        text = "".join(machine.text for machine in self.locks)
+        return [machine for machine, file in self.locks.items() if f"FREE {file}." in text]
 
     def pass_time(self, seconds: float) -> None:
         """Watch for so many ``seconds``."""

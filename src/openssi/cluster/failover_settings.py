@@ -204,11 +204,13 @@ def _format_layer_settings(cluster: Cluster, settings: FailoverSettings, members
         *power_control.list_board_programs(power_control.read_boards(cluster.root)),
         *(path.read_text() for path in sorted(templates.glob("*.j2"))),
     ]
+    patience = 3 * settings.token_ms // 1000 + 5  # seconds until a node knows that it is cut off
+    lease = patience + settings.watchdog_s + 4  # of NFS: a member that is cut off is reset before others get its locks
     values = {
         "address": cluster.service_address,
-        "patience": 3
-        * (settings.token_ms + 650 * len(members))
-        // 1000,  # seconds until a node knows that it is cut off
+        "patience": patience,
+        "lease": lease,
+        "grace": 2 * lease // 3 + 5,  # an idle client calls after two thirds of its lease
         "watchdog": None if settings.is_pair(members) else settings.watchdog_s,
         "reserved": settings.device if settings.reserve_disk else None,
         "fixed": hashlib.sha256(repr(fixed).encode()).hexdigest(),  # of all that a running engine cannot be told

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import select
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, load_figures
+from openssi.cluster import configuration, failover_settings, load_figures
 from openssi.cluster.node_datagrams import NodeDatagrams
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -39,11 +41,14 @@ def main(argv: Sequence[str]) -> int:
 def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds: float) -> None:
     """Send this node's load each two seconds and receive those of the others, for ``seconds``."""
     last_loads = load_figures.read_loads(root)
+    root_moves = (root / failover_settings.SETTINGS).exists()
     end = time.monotonic() + seconds
     due = time.monotonic()
     while (now := time.monotonic()) < end:
         if now >= due:
             due = now + load_figures.PERIOD_S
+            if root_moves:
+                _renew_lease(root)
             own_load = load_figures.measure_load(root, number)
             last_loads[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
             datagrams.send(load_figures.encode_load(own_load))
@@ -52,6 +57,12 @@ def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds
             files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
         if select.select([datagrams], [], [], max(0.0, due - time.monotonic()))[0]:
             _receive(datagrams, last_loads)
+
+
+def _renew_lease(root: Path) -> None:
+    """Call the root's server. An idle kernel lets two thirds of its lease pass, and after a takeover all nodes would wait for it."""
+    with contextlib.suppress(OSError):
+        os.statvfs(root)
 
 
 def _receive(datagrams: NodeDatagrams, last_loads: dict[int, load_figures.Load]) -> None:

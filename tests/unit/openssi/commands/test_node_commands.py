@@ -8,6 +8,7 @@ import os
 from functools import partial
 from ipaddress import IPv4Interface
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from support import machine_tree
@@ -255,3 +256,17 @@ def test_loads_are_exchanged_on_while_the_table_is_faulty(tree: Path, monkeypatc
     with pytest.raises(KeyboardInterrupt):
         exchange_loads.main([])
     assert tables == [[1, 2], [1, 2]]
+
+
+@pytest.mark.parametrize("root_moves", [False, True])
+def test_with_root_failover_a_node_calls_the_server_before_it_measures_its_load(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, root_moves: bool
+) -> None:
+    if root_moves:
+        (tree / "cluster/etc/failover.toml").touch()
+    calls: list[Path] = []
+    monkeypatch.setattr(os, "statvfs", calls.append)
+    monkeypatch.setattr("openssi.cluster.load_figures.measure_load", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        exchange_loads.exchange_loads(tree, Mock(), 1, seconds=3600)
+    assert calls == [tree] * root_moves
