@@ -36,11 +36,14 @@ start httpd busybox httpd -f -p 10.0.0.1:338 -h /etc
 # in the place of nfsd
 busybox httpd -f -p 10.0.0.254:2049 -h /etc & root_server=$!
 fetch() { busybox wget -q -O /dev/null http://10.0.0.1:338/clustertab http://10.0.0.254:2049/clustertab; }
-until [ "$(serf members -status=alive | wc -l)" = 2 ] && [ -s /run/ssi/loads.json ] && fetch; do sleep 0.1; done
+pids=$(echo "$daemons" | sed 's/[a-z]*=//g')
+until [ "$(serf members -status=alive | wc -l)" = 2 ] && [ -s /run/ssi/loads.json ] && fetch; do
+    kill -0 $pids || { tail /*.log >&2; exit 1; }
+    sleep 0.1
+done
 runuser -u nobody -- python3 /flood.py "$0" 10.0.0 >/reached || echo "the flood has failed" >>/reached
 fetch || echo "httpd does not answer" >>/reached
 busybox udhcpc -i eth2 -B -f -n -q -t 10 -s /bin/true >&2 || echo "a new machine gets no lease" >>/reached
-pids=$(echo "$daemons" | sed 's/[a-z]*=//g')
 for daemon in $daemons; do sed -n "s/^VmHWM:/${daemon%=*}/p" "/proc/${daemon#*=}/status"; done
 kill $pids $root_server
 """

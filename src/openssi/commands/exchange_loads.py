@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, failover_settings, load_figures
+from openssi.cluster import configuration, load_figures
 from openssi.cluster.node_datagrams import NodeDatagrams
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -30,18 +30,18 @@ def main(argv: Sequence[str]) -> int:
     number = configuration.require_node_number(root)
     cluster = configuration.load_cluster(root)
     while True:
+        root_moves = sum(node.initnode for node in cluster.nodes) > 1
         with NodeDatagrams(cluster, number) as datagrams:
-            exchange_loads(root, datagrams, number, seconds=_RELOAD_S)
+            exchange_loads(root, datagrams, number, seconds=_RELOAD_S, root_moves=root_moves)
         try:
             cluster = configuration.load_cluster(root)
         except Error as problem:
             print(problem, flush=True)  # until it is corrected, the last good table counts
 
 
-def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds: float) -> None:
-    """Send this node's load each two seconds and receive those of the others, for ``seconds``."""
+def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds: float, root_moves: bool) -> None:
+    """Send this node's load each two seconds and receive those of the others, for ``seconds``; if the ``root_moves``, renew its lease."""
     last_loads = load_figures.read_loads(root)
-    root_moves = (root / failover_settings.SETTINGS).exists()
     end = time.monotonic() + seconds
     due = time.monotonic()
     while (now := time.monotonic()) < end:

@@ -262,11 +262,9 @@ def test_loads_are_exchanged_on_while_the_table_is_faulty(tree: Path, monkeypatc
 def test_with_root_failover_a_node_calls_the_server_before_it_measures_its_load(
     tree: Path, monkeypatch: pytest.MonkeyPatch, root_moves: bool
 ) -> None:
-    if root_moves:
-        (tree / "cluster/etc/failover.toml").touch()
     calls: list[Path] = []
     monkeypatch.setattr(os, "statvfs", calls.append)
     monkeypatch.setattr("openssi.cluster.load_figures.measure_load", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
-        exchange_loads.exchange_loads(tree, Mock(), 1, seconds=3600)
+        exchange_loads.exchange_loads(tree, Mock(), 1, seconds=3600, root_moves=root_moves)
     assert calls == [tree] * root_moves
