@@ -28,6 +28,7 @@ _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - onl
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
 _MOUNT_BYTES = {2: 1024, 1: 4096}  # of the table, for the mounts below one directory, by its depth
 _LONGEST_LINE = 1024  # bytes; the library reads little more at a time
+_NAME_MAX = 255  # bytes; the line of a program is the name of a file, too
 _LARGEST = 16383  # bytes of the table: the library searches it before each question
 
 
@@ -99,8 +100,9 @@ def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
         raise Error(
             f"/{LIST}: {size} bytes with the programs that stay and this node's mount points: expected at most {_LARGEST}"
         )
-    if levelled and (long := next((line for line in lines if len(os.fsencode(line)) > _LONGEST_LINE), "")):
-        raise Error(f"{long[1:40]}...: name of a program or mount point: expected under {_LONGEST_LINE} bytes")
+    for line in lines if levelled else ():
+        if len(os.fsencode(line)) > (most := _LONGEST_LINE if line[0] == "@" else _NAME_MAX):
+            raise Error(f"{line[1:40]}...: name of a program or mount point: expected under {most} bytes")
     return text if levelled else ""
 
 

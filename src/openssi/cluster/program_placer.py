@@ -37,7 +37,6 @@ def write_program_table(directory: Path, text: str) -> None:
     """Write the table ``text`` for the library, and an empty file for each line that names a program; without a text, remove all."""
     names = {line for line in text.split("\n") if line.startswith(("+", "-")) and "/" not in line and "\0" not in line}
     present = {entry.name for entry in os.scandir(directory) if entry.name[0] in "+-"}
-    # In this order no program is placed while those that stay are unknown.
     for name in names - present:
         (directory / name).touch()
     if text:

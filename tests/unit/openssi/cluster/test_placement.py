@@ -115,8 +115,9 @@ def test_what_is_mounted_on_this_node_alone_is_its_own(tree: Path) -> None:
 
 
 def test_a_line_that_the_library_could_not_read_is_an_error(tree: Path) -> None:
-    with pytest.raises(Error, match="expected under 1024 bytes"):
-        placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 1024,)), 1)
+    with pytest.raises(Error, match="expected under 255 bytes"):
+        placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 255,)), 1)
+    assert "x" * 254 in placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 254,)), 1)
 
 
 def test_an_empty_list_levels_nothing(tree: Path) -> None:
