@@ -91,6 +91,14 @@ static int names_directory(const char *word, const char *directory) {
     return 0;
 }
 
+static int can_access(const char *path, int mode) {
+#ifdef SYS_access /* the call with which the dynamic linker begins: each filter allows it */
+    return !KERNEL(access, path, mode);
+#else
+    return !KERNEL(faccessat, AT_FDCWD, path, mode);
+#endif
+}
+
 /* The first letters of the lines of PROGRAMS, in their order. */
 enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=' };
 
@@ -100,11 +108,7 @@ static int is_named(char sign, const char *name) {
     for (const char *at = DIRECTORY; *at;) *end++ = *at++;
     for (*end++ = sign; *name && end < path + sizeof path - 1;) *end++ = *name++;
     *end = 0;
-#ifdef SYS_access /* the call with which the dynamic linker begins: each filter allows it */
-    return !*name && !KERNEL(access, path, F_OK);
-#else
-    return !*name && !KERNEL(faccessat, AT_FDCWD, path, F_OK);
-#endif
+    return !*name && can_access(path, F_OK);
 }
 
 /* True if the open file ``table`` has a line of ``sign`` for one of ``words``; several words only for OWN_DIRECTORY.
@@ -147,7 +151,7 @@ static const char *join_path(const char *directories, const char *name, char *pa
 static int find_program(const char *name, list env, char *path, size_t size) {
     for (const char *rest = find_variable(env, "PATH="); rest;) {
         rest = join_path(rest, name, path, size);
-        if (!access(path, X_OK)) return 1;
+        if (can_access(path, X_OK)) return 1;
     }
     return 0;
 }
@@ -162,38 +166,32 @@ static int must_stay(const char *file, list argv) {
     return is_named(STAYS, last_part(file)) || KERNEL(prctl, PR_GET_SECCOMP);
 }
 
-/* True if a command that has passed must_stay() would do on another node what it does here. */
-static int can_move(const char *path, list argv, int table) {
-    char directory[1024], network[64] = "";
-    struct stat file;
-    /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */
-    if (listed(table, STAYS, (char *[]){last_part(path), 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
-    /* from another network namespace the daemon's answer would not come back */
-    if (readlink("/proc/self/ns/net", network, sizeof network - 1) <= 0 || !listed(table, NETWORK, (char *[]){network, 0})) return 0;
-    if (strstr(path, "/sbin/") || strstr(path, "/lib/apt/")) return 0; /* apt's helpers share its locks and its cache */
-    if (!getcwd(directory, sizeof directory) || listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0})) return 0;
-    if (stat(path, &file) || !S_ISREG(file.st_mode) || file.st_mode & (S_ISUID | S_ISGID) || access(path, X_OK)) return 0;
-    for (int fd = 3; fd < 10; fd++) { /* onnode passes on the first three, and finds the rare higher ones itself */
-        int flags = fcntl(fd, F_GETFD);
-        if (flags >= 0 && !(flags & FD_CLOEXEC)) return 0;
-    }
-    for (size_t i = 1; argv[i]; i++) /* both ends of a pipe, or of a socket, must be on one node */
-        if (*argv[i] != '-' && !stat(argv[i], &file) && (S_ISFIFO(file.st_mode) || S_ISSOCK(file.st_mode))) return 0;
-    return 1;
+/* Return the type and permissions of a file; 0 if there is none. */
+static __attribute__((noinline)) unsigned read_mode(const char *path) {
+    struct statx file;
+    return KERNEL(statx, AT_FDCWD, path, 0, STATX_TYPE | STATX_MODE, &file) ? 0 : file.stx_mode;
 }
 
 /* True if ``path`` is a static program: one that names no dynamic linker among its first headers. */
-static int is_static(const char *path) {
+static __attribute__((noinline)) int is_static(const char *path) {
     struct {
         ElfW(Ehdr) file;
         ElfW(Phdr) parts[8];
     } head = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = KERNEL(openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return 0;
-    int found = read(fd, &head, sizeof head) > 0 && !memcmp(head.file.e_ident, ELFMAG, SELFMAG);
-    close(fd);
+    int found = KERNEL(read, fd, &head, sizeof head) > 0 && after((char *)head.file.e_ident, ELFMAG);
+    KERNEL(close, fd);
     for (size_t i = 0; i < sizeof head.parts / sizeof *head.parts; i++) found &= head.parts[i].p_type != PT_INTERP;
     return found;
+}
+
+/* True if the program ``path`` stays, whatever it is given. */
+static int is_left_alone(const char *path) {
+    for (const char *at = path; *at; at++)
+        if (after(at, "/sbin/") || after(at, "/lib/apt/")) return 1; /* apt's helpers share its locks and its cache */
+    unsigned mode = read_mode(path);
+    return !S_ISREG(mode) || mode & (S_ISUID | S_ISGID);
 }
 
 /* True if a shell, as onnode is one, would drop ``variable``: the exported functions of bash have such names. */
@@ -203,20 +201,43 @@ static int has_odd_name(const char *variable) {
     return *at != '=' || at == variable;
 }
 
-/* True if this process, or the environment ``env`` that it gives, keeps any command here. */
-static int is_bound(int search, list env) {
-    const char *service = find_variable(env, "SYSTEMD_EXEC_PID="), *started = (const char *)getauxval(AT_EXECFN);
-    const char *own_path = find_variable(environ, "PATH="), *given_path = find_variable(env, "PATH=");
-    if (getuid() != geteuid() || getgid() != getegid()) return 1; /* onnode would take up the real ones again */
-    if (find_variable(env, "NOTIFY_SOCKET=") || (service && atoi(service) == getpid())) return 1;
-    /* #!/usr/bin/env: the script has its node already */
-    if (started && equal(program_invocation_short_name, "env") && !equal(last_part(started), "env")) return 1;
-    if (search && !equal(own_path ? own_path : "", given_path ? given_path : "")) return 1; /* onnode would search the other one */
+/* True if the environment ``env``, or a confinement, keeps any command here. */
+static int is_bound(list env) {
     /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
     for (; env && *env; env++)
-        if (has_odd_name(*env) || after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") || after(*env, "DPKG_FRONTEND_LOCKED="))
+        if (has_odd_name(*env) || after(*env, "NOTIFY_SOCKET=") || after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") ||
+            after(*env, "DPKG_FRONTEND_LOCKED="))
             return 1;
     return KERNEL(prctl, PR_GET_NO_NEW_PRIVS);
+}
+
+/* True if onnode could not take the place of this process. These cases are rare, and need the C library. */
+static int is_special_caller(int search, list env) {
+    const char *service = find_variable(env, "SYSTEMD_EXEC_PID="), *started = (const char *)getauxval(AT_EXECFN);
+    const char *own_path = find_variable(environ, "PATH="), *given_path = find_variable(env, "PATH=");
+    if (getauxval(AT_SECURE) || getuid() != geteuid() || getgid() != getegid()) return 1; /* onnode would take up the real ones again */
+    if (service && atoi(service) == getpid()) return 1;
+    /* #!/usr/bin/env: the script has its node already */
+    if (started && equal(program_invocation_short_name, "env") && !equal(last_part(started), "env")) return 1;
+    return search && !equal(own_path ? own_path : "", given_path ? given_path : ""); /* onnode would search the other one */
+}
+
+/* True if a command that has passed must_stay() would do on another node what it does here; frequent reasons against come first. */
+static __attribute__((noinline)) int can_move(const char *path, int search, list argv, list env, int table) {
+    char directory[1024], network[64] = "";
+    if (KERNEL(getcwd, directory, sizeof directory) < 0 || *directory != '/') return 0;
+    if (listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
+    for (int fd = 3; fd < 10; fd++) /* onnode passes on the first three, and finds the rare higher ones itself */
+        if (!KERNEL(fcntl, fd, F_GETFD)) return 0;
+    if (is_special_caller(search, env)) return 0;
+    for (size_t i = 1; argv[i]; i++) { /* both ends of a pipe, or of a socket, must be on one node */
+        unsigned mode = *argv[i] == '-' ? 0 : read_mode(argv[i]);
+        if (S_ISFIFO(mode) || S_ISSOCK(mode)) return 0;
+    }
+    /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */
+    if (listed(table, STAYS, (char *[]){last_part(path), 0}) || !can_access(path, X_OK)) return 0;
+    /* from another network namespace the daemon's answer would not come back */
+    return KERNEL(readlinkat, AT_FDCWD, "/proc/self/ns/net", network, sizeof network - 1) > 0 && listed(table, NETWORK, (char *[]){network, 0});
 }
 
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
@@ -262,12 +283,17 @@ static int take_token(int executes) {
 enum { UNCHANGED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
-static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, int table, struct message *message) {
-    char path[1024];
-    if (is_bound(search, env)) return HERE;
-    if (search && !strchr(file, '/') && find_program(file, environ, path, sizeof path)) file = path;
-    if (!strchr(file, '/') || !can_move(file, argv, table) || !send_message(message)) return HERE;
-    if (!is_static(file)) return THERE; /* only now: to open a file costs a call to the root's server */
+static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, struct message *message) {
+    char path[search ? 1024 : 1];
+    if (search && last_part(file) == file && find_program(file, environ, path, sizeof path)) file = path;
+    if (last_part(file) == file || is_left_alone(file)) return HERE;
+    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
+    if (table < 0) return HERE;
+    int moves = can_move(file, search, argv, env, table);
+    KERNEL(close, table);
+    if (!moves || !send_message(message)) return HERE;
+    /* only now: to open a file costs a call to the root's server, and to close it ends the caller's POSIX locks on it */
+    if (!is_static(file)) return THERE;
     strcpy(message->node, "0");
     if (message->pid == ASK_EXEC) send_message(&(struct message){getpid(), "0"});
     return HERE;
@@ -288,10 +314,8 @@ static int choose_place(const char *file, int search, list argv, list env, struc
         if (executes && !getauxval(AT_SECURE)) send_message(&arrival);
     } else if (!(mark || is_named(LEVELS, self + (*self == '-')) || is_named(LEVELS, last_part(file)))) {
         place = UNCHANGED;
-    } else if (!must_stay(file, argv) && (*tokens = take_token(executes)) < 0) {
-        int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
-        if (table >= 0 && !getauxval(AT_SECURE)) place = ask_place(file, search, argv, env, table, message);
-        if (table >= 0) KERNEL(close, table);
+    } else if (!must_stay(file, argv) && (*tokens = take_token(executes)) < 0 && !is_bound(env)) {
+        place = ask_place(file, search, argv, env, message);
     }
     return !place || (place == HERE && mark && equal(mark, "1")) || getauxval(AT_SECURE) ? UNCHANGED : place;
 }

@@ -40,6 +40,7 @@ def test_only_a_command_that_would_do_the_same_elsewhere_may_leave(library: Path
     assert asked.split() == [
         b"plain",
         b"similar_name",
+        b"static",  # it stays, but counts as a job
         b"system_of_listed",
         b"listed",
         b"longest_name",
@@ -91,3 +92,15 @@ def test_a_program_is_found_as_the_c_library_finds_it(library: Path, tmp_path: P
 def test_an_exec_of_no_file_fails_as_without_the_library(library: Path) -> None:
     argv = [sys.executable, "-c", "import ctypes; print(ctypes.CDLL(None).execv(None, None))"]
     assert run.output(argv, env={"LD_PRELOAD": str(library), "OPENSSI_LOADLEVEL": "sent"}) == b"-1\n"
+
+
+def test_a_caller_keeps_its_lock_on_a_program_that_stays(library: Path, tmp_path: Path) -> None:
+    job = tmp_path / "job"
+    job.write_text("#!/bin/sh\ncat /proc/$PPID/fdinfo/$1\n")
+    job.chmod(0o755)
+    script = (
+        "import fcntl, os, sys; file = os.open(job := sys.argv[1], os.O_RDONLY); fcntl.lockf(file, fcntl.LOCK_SH);"
+        "os.posix_spawn(job, [job, str(file)], os.environ); os.wait()"
+    )
+    levelled = ["env", f"LD_PRELOAD={library}", "OPENSSI_LOADLEVEL=1"]
+    assert b"POSIX" in _run_beside_others(*levelled, sys.executable, "-c", script, job)

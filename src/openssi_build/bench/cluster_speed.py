@@ -34,7 +34,6 @@ _LIMIT_S = 1.0
 _RACK_S = 3.0
 _FAN_OUT_RATIO = 2.0
 _LIBRARY_US = 20.0
-_QUESTION_US = 1000.0  # for a program that is examined, which misses the bar above
 _PLACED_RATIO = 1.2
 # Nodes 2 and 3 are one sshd on the loopback interface; then the command that follows.
 _OTHER_NODES = r"""
@@ -263,7 +262,7 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
         BenchRow("more than an empty library", more - least, "at most", _LIBRARY_US, "µs", 1.0),
         *(BenchRow(f"{case}: more", value, "at most", _LIBRARY_US, "µs", 1.0) for case, value in usual.items()),
         *(
-            BenchRow(f"{case}, while a node is better: more", value, "at most", _QUESTION_US, "µs", 1.0)
+            BenchRow(f"{case}, while a node is better: more", value, "at most", _LIBRARY_US, "µs", 1.0)
             for case, value in examined.items()
         ),
         *placed,

@@ -116,7 +116,16 @@ def main(words: list[str]) -> None:
         usual = measure_calls(count, cases)
         os.kill(daemon, signal.SIGKILL)
         daemon = start_daemon(1.0, 0.0)
-        figures = [usual, measure_calls(count, {"setuid": ("setuid", levelled), "static": ("job", levelled)})]
+        (_BENCH / "job-script").write_text(f"#!{_BENCH}/job\n")
+        (_BENCH / "job-script").chmod(0o755)
+        cases = {
+            "setuid": ("setuid", levelled),
+            "static": ("job", levelled),
+            "under fakeroot": ("job-script", {**levelled, "FAKEROOTKEY": "1"}),
+        }
+        examined = measure_calls(count, cases)
+        os.chdir("/run")
+        figures = [usual, examined | measure_calls(count, {"in a directory of this node": ("job-script", levelled)})]
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))
 

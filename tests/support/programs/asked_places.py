@@ -53,6 +53,7 @@ OTHER_USER = "import os; os.seteuid(65534); os.execv('/usr/bin/perl', ['perl'])"
 HELPERS = Path("/run/lib/apt/methods")
 HELPERS.mkdir(parents=True)
 (HELPERS / "perl").symlink_to("/usr/bin/perl")
+subprocess.run(["cc", "-static", "-xc", "-", "-o", "/run/static"], input=b"int main(void) {}", check=True)
 os.mkfifo("/run/pipe")
 # a filter for system calls that allows each: struct sock_fprog, with BPF_RET and SECCOMP_RET_ALLOW
 FILTER = """
@@ -69,6 +70,8 @@ CASES = {
     "own_disk": ("/", [], "/scratch", ""),
     "similar_name": ("/", [], "/scratches/x", ""),
     "pipe": ("/", [], "/run/pipe", ""),
+    "open_file": ("/", ["sh", "-c", "perl 7</dev/null"], "x", ""),
+    "static": ("/", ["env", "/run/static"], "x", ""),
     "fakeroot": ("/", [], "x", "FAKEROOTKEY"),
     "package_script": ("/", [], "x", "DPKG_MAINTSCRIPT_NAME"),
     "function_of_bash": ("/", [], "x", "BASH_FUNC_f%%"),
