@@ -33,6 +33,7 @@
 #define ONNODE "/usr/bin/onnode"
 #define MARK "OPENSSI_LOADLEVEL=" /* in the environment of all that a listed program starts */
 #define WORDS 1000                /* of the longest command that is moved */
+#define PATH_BYTES 1024           /* of the longest path that is examined */
 #define PUBLIC __attribute__((visibility("default")))
 
 typedef char *const *list;
@@ -222,17 +223,34 @@ static int is_special_caller(int search, list env) {
     return search && !equal(own_path ? own_path : "", given_path ? given_path : ""); /* onnode would search the other one */
 }
 
+/* True if as much of the path ``name`` as exists leads to a directory of this node, or to a pipe or socket: both its ends must be on
+ * one node. ``path`` is room to work in. To close a file that is open with O_PATH ends no lock. */
+static int leads_to_own_file(const char *name, int table, char path[static PATH_BYTES]) {
+    char link[32], *end = memccpy(path, name, 0, PATH_BYTES);
+    int fd = -1;
+    while (end && *path && (fd = KERNEL(openat, AT_FDCWD, path, O_PATH | O_CLOEXEC)) < 0)
+        if ((end = strrchr(path, '/'))) *end = 0;
+    if (fd < 0) return 0;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    ssize_t length = readlink(link, path, PATH_BYTES - 1);
+    unsigned mode = read_mode(link);
+    KERNEL(close, fd);
+    path[length > 0 ? length : 0] = 0;
+    return S_ISFIFO(mode) || S_ISSOCK(mode) || listed(table, OWN_DIRECTORY, (char *[]){path, 0});
+}
+
 /* True if a command that has passed must_stay() would do on another node what it does here; frequent reasons against come first. */
 static __attribute__((noinline)) int can_move(const char *path, int search, list argv, list env, int table) {
-    char directory[1024], network[64] = "";
+    char directory[PATH_BYTES], network[64] = "";
     if (KERNEL(getcwd, directory, sizeof directory) < 0 || *directory != '/') return 0;
     if (listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
     for (int fd = 3; fd < 10; fd++) /* onnode passes on the first three, and finds the rare higher ones itself */
         if (!KERNEL(fcntl, fd, F_GETFD)) return 0;
     if (is_special_caller(search, env)) return 0;
-    for (size_t i = 1; argv[i]; i++) { /* both ends of a pipe, or of a socket, must be on one node */
-        unsigned mode = *argv[i] == '-' ? 0 : read_mode(argv[i]);
-        if (S_ISFIFO(mode) || S_ISSOCK(mode)) return 0;
+    for (list word = argv; *word; word++) { /* FILE, -oFILE, --output=FILE, of=FILE */
+        const char *name = word == argv ? path : *word, *value = strchr(name, '=');
+        if (*name == '-') name = name[1] && name[1] != '-' ? name + 2 : "";
+        if (leads_to_own_file(name, table, directory) || (value && leads_to_own_file(value + 1, table, directory))) return 0;
     }
     /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */
     if (listed(table, STAYS, (char *[]){last_part(path), 0}) || !can_access(path, X_OK)) return 0;
@@ -284,7 +302,7 @@ enum { UNCHANGED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, struct message *message) {
-    char path[search ? 1024 : 1];
+    char path[search ? PATH_BYTES : 1];
     if (search && last_part(file) == file && find_program(file, environ, path, sizeof path)) file = path;
     if (last_part(file) == file || is_left_alone(file)) return HERE;
     int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
@@ -333,7 +351,7 @@ static list set_mark(list env, char **marked) {
 
 /* Copy the command to ``there``, which has room for four more, as onnode's; its first word stays if it leads to the same file. */
 static list set_command(const char *file, list argv, list env, char *node, char **there) {
-    char path[1024];
+    char path[PATH_BYTES];
     int same = !strchr(argv[0], '/') && find_program(argv[0], env, path, sizeof path) && !strcmp(path, file);
     there[0] = (char *)"onnode";
     there[1] = (char *)"--or-here";
@@ -384,7 +402,7 @@ PUBLIC int execvpe(const char *file, list argv, list env) { return execute(file,
 
 /* /proc has the name of an open file or directory; a deleted one is not found, and runs here. */
 PUBLIC int execveat(int directory, const char *path, list argv, list env, int flags) {
-    char link[32], name[1024] = "";
+    char link[32], name[PATH_BYTES] = "";
     const struct opened opened = {directory, path, flags};
     ssize_t length = 0;
     snprintf(link, sizeof link, "/proc/self/fd/%d", directory);

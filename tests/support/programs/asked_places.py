@@ -54,6 +54,7 @@ HELPERS = Path("/run/lib/apt/methods")
 HELPERS.mkdir(parents=True)
 (HELPERS / "perl").symlink_to("/usr/bin/perl")
 subprocess.run(["cc", "-static", "-xc", "-", "-o", "/run/static"], input=b"int main(void) {}", check=True)
+Path("/run/link").symlink_to("/var/tmp")
 os.mkfifo("/run/pipe")
 # a filter for system calls that allows each: struct sock_fprog, with BPF_RET and SECCOMP_RET_ALLOW
 FILTER = """
@@ -69,6 +70,11 @@ CASES = {
     "temporary_file": ("/", [], "-I/tmp/x", ""),
     "own_disk": ("/", [], "/scratch", ""),
     "similar_name": ("/", [], "/scratches/x", ""),
+    "relative_name": ("/var", [], "tmp/x", ""),
+    "link": ("/run", [], "link", ""),
+    "new_file_behind_link": ("/", [], "--output=/run/link/new/x", ""),
+    "short_option_with_link": ("/run", [], "-olink/x", ""),
+    "pipe_in_option": ("/", [], "--input=/run/pipe", ""),
     "pipe": ("/", [], "/run/pipe", ""),
     "open_file": ("/", ["sh", "-c", "perl 7</dev/null"], "x", ""),
     "static": ("/", ["env", "/run/static"], "x", ""),
@@ -104,7 +110,7 @@ for name, (directory, before, word, variable) in CASES.items():
     if variable:
         environment[variable] = "() { :; }"
     # "perl" is none of the programs that stay
-    argv = [*before, "bash" if "%" in variable else "sh", "-c", 'perl -e 1 "$0"; true', word]
+    argv = [*before, "bash" if "%" in variable else "sh", "-c", 'perl -e 1 -- "$0"; true', word]
     process = subprocess.Popen(argv, cwd=directory, env=environment, stdin=subprocess.DEVNULL)
     asked = False
     while process.poll() is None or select.select([daemon], [], [], 0)[0]:
