@@ -29,7 +29,7 @@ def _parser() -> Parser:
         writes=True,
         epilog=f"actions: {'; '.join(f'{name}: {text}' for name, text in _ACTIONS.items())}",
     )
-    parser.add_argument("-a", "--all", action="store_true", help="all nodes, also those that are added later")
+    parser.add_argument("-a", "--all", action="store_true", help="all nodes; on, off: also those that are added later")
     add_node_sets(parser)
     parser.add_argument("action", nargs="?", choices=tuple(_ACTIONS), help="without one, print the state")
     return parser
@@ -70,6 +70,8 @@ def change_settings(
         return replace(settings, refuse=tuple(sorted(others | (set(numbers) if action == "refuse" else set()))))
     if later:
         return replace(settings, on=action == "on", off=())
+    if action == "off" and not settings.on:
+        return settings
     off = set(settings.off) if settings.on else set(everyone)
     off = off - set(numbers) if action == "on" else off | set(numbers)
     return replace(settings, on=True, off=tuple(sorted(off)))

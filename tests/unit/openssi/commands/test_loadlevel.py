@@ -31,6 +31,7 @@ def test_off_and_on_of_single_nodes_and_of_all() -> None:
     assert [some.levels(number) for number in (1, 2, 3, 4)] == [True, False, True, True]
     none = change(some, "off", 1, 2, 3, later=True)
     assert not any(none.levels(number) for number in (1, 2, 3, 4))
+    assert change(none, "off", 2) == none
     one = change(none, "on", 3)
     assert [one.levels(number) for number in (1, 2, 3)] == [False, False, True]
     assert change(one, "on", 1, 2, 3, later=True) == LoadlevelSettings()
