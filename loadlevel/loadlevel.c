@@ -226,12 +226,13 @@ static int is_special_caller(int search, list env) {
 /* True if as much of the path ``name`` as exists leads to a directory of this node, or to a pipe or socket: both its ends must be on
  * one node. ``path`` is room to work in. To close a file that is open with O_PATH ends no lock. */
 static int leads_to_own_file(const char *name, int table, char path[static PATH_BYTES]) {
-    char link[32], *end = memccpy(path, name, 0, PATH_BYTES);
-    int fd = -1;
-    while (end && *path && (fd = KERNEL(openat, AT_FDCWD, path, O_PATH | O_CLOEXEC)) < 0)
+    char link[32] = "/proc/self/fd/", *end = memccpy(path, name, 0, PATH_BYTES);
+    int fd = end ? -ENOENT : KERNEL(openat, AT_FDCWD, name, O_PATH | O_CLOEXEC);
+    while (end && *path && (fd = KERNEL(openat, AT_FDCWD, path, O_PATH | O_CLOEXEC)) == -ENOENT)
         if ((end = strrchr(path, '/'))) *end = 0;
-    if (fd < 0) return 0;
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (fd < 0) return fd == -EMFILE || fd == -ENFILE || fd == -ENOMEM;
+    for (int unit = 1000000000; unit; unit /= 10)
+        if (fd >= unit || unit == 1) link[strlen(link)] = (char)('0' + fd / unit % 10);
     ssize_t length = readlink(link, path, PATH_BYTES - 1);
     unsigned mode = read_mode(link);
     KERNEL(close, fd);
@@ -249,7 +250,9 @@ static __attribute__((noinline)) int can_move(const char *path, int search, list
     if (is_special_caller(search, env)) return 0;
     for (list word = argv; *word; word++) { /* FILE, -oFILE, --output=FILE, of=FILE */
         const char *name = word == argv ? path : *word, *value = strchr(name, '=');
-        if (*name == '-') name = name[1] && name[1] != '-' ? name + 2 : "";
+        /* each name that is missing costs a call to the root's server: -Wall and -std=c99 are taken for none */
+        if (*name == '-' && name[1] != '-' && name[1] != 'o' && !strchr(name, '/')) continue;
+        if (*name == '-') name = name[1] == '-' ? "" : name + 2;
         if (leads_to_own_file(name, table, directory) || (value && leads_to_own_file(value + 1, table, directory))) return 0;
     }
     /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */

@@ -75,6 +75,8 @@ CASES = {
     "new_file_behind_link": ("/", [], "--output=/run/link/new/x", ""),
     "short_option_with_link": ("/run", [], "-olink/x", ""),
     "pipe_in_option": ("/", [], "--input=/run/pipe", ""),
+    "pipe_with_long_name": ("/run", [], f"{'./' * 520}pipe", ""),
+    "pipe_with_one_descriptor": ("/", ["sh", "-c", "ulimit -n 4; exec /run/render /run/pipe"], "x", ""),
     "pipe": ("/", [], "/run/pipe", ""),
     "open_file": ("/", ["sh", "-c", "perl 7</dev/null"], "x", ""),
     "static": ("/", ["env", "/run/static"], "x", ""),
