@@ -255,7 +255,7 @@ def test_a_client_outside_of_the_cluster_keeps_its_lock_when_the_root_moves(
 def test_a_fourth_member_comes_and_goes_while_the_root_is_served(members: Members) -> None:
     members.needs("started")
     members.move_root(1)
-    members.add_machine(4)
+    members.add_machine(4, failover=True)
     members.ok("sed -i 's/x-ssi.node=1:2/&:4/' /etc/fstab")
     members.give_boot_device(4, "--failover")
     members.lab.machines[4].send("reboot\n")

@@ -58,12 +58,12 @@ class Members(Tour):
         """Start machine ``number`` from ``first``."""
         self.lab.start(number, self.command(number, first))
 
-    def add_machine(self, number: int) -> None:
-        """Start machine ``number`` from its card, and make it a node."""
+    def add_machine(self, number: int, *, failover: bool = False) -> None:
+        """Start machine ``number`` from its card, and make it a node of a cluster with or without root ``failover``."""
         # A card asks for some seconds only, and the root may just have moved.
         self.until("onnode init ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S)
         self.meet(number, self.command(number, "card"))
-        self.add(number)
+        self.add(number, failover=failover)
         self.lab.machines[number].wait(PROMPT, BOOT_S)
 
     def give_boot_device(self, number: int, options: str) -> None:

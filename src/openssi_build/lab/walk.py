@@ -146,14 +146,18 @@ class Walk:
         machine.wait(r"waiting to be added.*\n", BOOT_S)
         self.transcript.add(machine.name, machine.text, edges=2, keep=[r"\bssi: "])
 
-    def add(self, number: int, *, name: str = "", protocol: str = "") -> None:
-        """Step 3.4: ssi-addnode offers the machine that waits; it goes on by itself, and the membership is right."""
+    def add(self, number: int, *, name: str = "", protocol: str = "", failover: bool = False) -> None:
+        """Step 3.4: ssi-addnode offers the machine that waits; it goes on by itself, and the membership is right.
+
+        A cluster with root ``failover`` has one question more.
+        """
         answers = (
             (r"Node number.*: ", str(number)),
             (rf"1\) {machines.machine_mac(number)}[\s\S]*escan.*: ", "1"),
             (r"Address on the interconnect.*: ", ""),
             (r"\(P\)XE or \(E\)therboot.*: ", protocol),
             (r"Nodename.*: ", name),
+            *([(r"reach the root's disk.*: ", "")] if failover else []),
             (r"Save.*: ", "y"),
         )
         name = name or f"node{number}"
