@@ -24,6 +24,7 @@ _OF_A_MEMBER = (
     "manual-then-",
 )  # ids in cib.xml.j2
 _OBJECTS = ("primitive", "rsc_location", "fencing-level")
+_WAIT = [IN_LAYER, "crm_resource", "--wait", "--timeout", "300"]
 _QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c 'cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p'"
 # By renames: an agent may read these files at any moment.
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
@@ -109,7 +110,7 @@ def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
 def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[MemberStep]:
     """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
 
-    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one.
+    Each step can be repeated, and the view of ``server`` changes last: the next plan finishes an interrupted one.
     """
     target = parse_engine_view(texts[MEMBERS]).members
     staying = [*sorted(running.online & target.keys() - {server}), server]
@@ -130,13 +131,15 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
         yield server, [IN_LAYER, "fence_disk", "off", f"node{number}"]
     for number in staying:
         yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]
+    if target.keys() - running.members.keys():  # the engine fences a new member: one that joins meanwhile is reset
+        yield server, _WAIT
 
 
 def _end_member(number: int, server: int, *, online: bool) -> Iterator[MemberStep]:
     """Yield the steps after which member ``number`` cannot have the root: it may have taken it, or failed, a moment ago."""
     if online:
         yield server, [IN_LAYER, "crm_attribute", "--node", f"node{number}", "--name", "standby", "--update", "on"]
-    yield server, [IN_LAYER, "crm_resource", "--wait", "--timeout", "300"]
+    yield server, _WAIT
     if online:
         yield number, [IN_LAYER, "sh", "-c", _LEAVE]
 
