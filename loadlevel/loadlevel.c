@@ -271,7 +271,7 @@ enum { ASK_EXEC = 0, ASK_SPAWN = -1 };
 /* Send a message; for a question true if the answer in ``message->node`` is another node's number, not "0". */
 static int send_message(struct message *message) {
     static const struct sockaddr_un daemon = {AF_UNIX, SOCKET};
-    const struct timeval patience = {1, 0};
+    const struct timeval patience = {10, 0}; /* a burst can leave the daemon of a slow node little of the processor */
     ssize_t length = 0;
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0) return 0;

@@ -103,9 +103,9 @@ def test_make_in_the_levelling_shell_spreads_and_makes_the_same_program(members:
     members.reached.add("levelling")
 
 
-def test_48_jobs_spread_evenly(members: Members) -> None:
+def spread_48_jobs(members: Members) -> None:
     members.needs("levelling")
-    members.ok("mkdir /srv/jobs && cd /srv/jobs")
+    members.ok("onnode 2 true && onnode 3 true && rm -rf /run/jobs /srv/jobs && mkdir /srv/jobs && cd /srv/jobs")
     # All run at the same time.
     members.append("job", ["#!/bin/sh", "read -r node </run/ssi/nodenum", "echo ON=$node", "exec sleep 9999"])
     members.ok("chmod +x job && bash-ll -c 'for job in {1..48}; do ./job & done' >>/run/jobs")
@@ -116,6 +116,10 @@ def test_48_jobs_spread_evenly(members: Members) -> None:
     members.ok("[ $(where_pid $(pgrep --oldest --full 'onnode --or-here 3')) = 3 ] && ipcs -q | grep 0x5353494c")
     members.ok("cd && onall pkill --full --exact 'sleep 9999'")
     assert all(14 <= jobs[str(number)] <= 18 for number in NUMBERS), jobs
+
+
+def test_48_jobs_spread_evenly(members: Members) -> None:
+    spread_48_jobs(members)
 
 
 def test_a_listed_program_is_placed_unless_it_is_sent_to_a_node(members: Members) -> None:
@@ -271,6 +275,11 @@ def test_a_fourth_member_comes_and_goes_while_the_root_is_served(members: Member
     fourth.wait("reboot: Power down", BOOT_S)
     fourth.kill()
     members.ok("ssi-rmnode --yes --force 4")
+
+
+def test_48_jobs_spread_evenly_from_a_node_with_the_root_on_nfs(members: Members) -> None:
+    members.needs("started")
+    spread_48_jobs(members)
 
 
 def test_a_server_that_is_cut_off_resets_itself_before_another_one_serves(members: Members) -> None:

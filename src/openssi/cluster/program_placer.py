@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import pwd
 import select
@@ -12,6 +13,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from openssi.cluster import guest_groups, load_figures, membership, placement, stay_tokens
@@ -76,15 +78,24 @@ class Placer:
         self.poll.register(self.socket, select.POLLIN)
 
     def refresh(self) -> None:
-        """Read loads and settings again, and write the table of programs; without a table every program runs where it is started."""
+        """Read members and loads again, and replace the tokens."""
         self.due = time.monotonic() + _PERIOD_S
         guest_groups.remove_empty_groups(self.root)
         with contextlib.suppress(Error):  # without the membership the loads alone count
             members = membership.read_members(self.root)
             self.absent = tuple(number for number, member in members.items() if member.state != membership.UP)
+        self.written = -1  # they grow old
+        self.read_new_loads()
+        self.lent = 0  # a program may have been killed with one in its hand
+        self.renew_tokens()
+
+    def follow_settings(self) -> None:
+        """Read the settings again, and write the table of programs; without a table every program runs where it is started.
+
+        This waits for the root's server, which must delay no answer: it has a thread of its own.
+        """
+        _logs_in_with.cache_clear()
         try:
-            self.written = -1  # they grow old
-            self.read_new_loads()
             self.settings = placement.read_loadlevel_settings(self.root)
             text = ""
             if self.settings.levels(self.number):
@@ -97,8 +108,6 @@ class Placer:
         if complaint and complaint != self.complaint:
             self.say(f"error: {complaint}; until then no program is placed")
         self.complaint = complaint
-        self.lent = 0  # a program may have been killed with one in its hand
-        self.renew_tokens()
 
     def count_jobs(self) -> Counter[int]:
         """Take the tokens back, and return the number of jobs by node."""
@@ -185,14 +194,19 @@ def limit_lingering() -> None:
 def place_programs(placer: Placer, seconds: float | None) -> None:
     """Answer questions for ``seconds``, or until stopped."""
     end = None if seconds is None else time.monotonic() + seconds
-    while end is None or time.monotonic() < end:
-        if time.monotonic() >= placer.due:
-            placer.refresh()
-        for fd, _ in placer.poll.poll(max(0.0, placer.due - time.monotonic()) * 1000):
-            if fd == placer.socket.fileno():
-                placer.answer()
-            else:
-                placer.forget(fd)
+    with ThreadPoolExecutor(1) as reader:
+        reading = reader.submit(placer.follow_settings)
+        while end is None or time.monotonic() < end:
+            if time.monotonic() >= placer.due:
+                placer.refresh()
+                if reading.done():
+                    reading.result()  # raises what it has raised
+                    reading = reader.submit(placer.follow_settings)
+            for fd, _ in placer.poll.poll(max(0.0, placer.due - time.monotonic()) * 1000):
+                if fd == placer.socket.fileno():
+                    placer.answer()
+                else:
+                    placer.forget(fd)
 
 
 def _owner(process: int) -> int | None:
@@ -202,6 +216,7 @@ def _owner(process: int) -> int | None:
         return None
 
 
+@functools.cache  # /etc/passwd is on the root
 def _logs_in_with(uid: int, group: int) -> bool:
     """Return True if ``group`` is the one with which the user logs in: on another node a program would lose that of newgrp(1)."""
     try:

@@ -47,6 +47,7 @@ def start_daemon(*pressures: float) -> int:
         Path("/", path).write_text(text)
     _PROGRAMS.parent.mkdir(parents=True, exist_ok=True)
     placer = program_placer.Placer(Path("/"), 1, 1, print)
+    placer.follow_settings()
     placer.refresh()
     if not (process := os.fork()):
         program_placer.place_programs(placer, None)

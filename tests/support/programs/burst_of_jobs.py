@@ -43,6 +43,7 @@ subprocess.run(["mount", "-t", "overlay", "-o", f"lowerdir={ROOT}/bin:/usr/bin",
 
 for name, (shell, in_a_row, at_once) in STARTERS.items():
     placer = program_placer.Placer(ROOT, 1, 1, print)
+    placer.follow_settings()
     placer.refresh()
     subprocess.run([shell, "-c", in_a_row], env=ENVIRONMENT, input=b"", capture_output=True, check=True)
     print(name, "asked" if select.select([placer.socket], [], [], 0)[0] else "unasked", end=" ", flush=True)

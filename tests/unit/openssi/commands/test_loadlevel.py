@@ -76,6 +76,7 @@ def ask(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Ask]:
     """A question as loadlevel.c sends it, and the daemon's answer."""
     monkeypatch.setattr(stay_tokens, "KEY", stay_tokens.KEY + os.getpid())
     placer = program_placer.Placer(tree, 1, 1, print)
+    placer.follow_settings()
     placer.refresh()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as client:
         client.bind("")
@@ -138,6 +139,7 @@ def test_a_program_with_another_group_than_that_of_the_login_stays(ask: Ask, mon
     account = pwd.getpwuid(os.getuid())
     changed = pwd.struct_passwd((*account[:3], account.pw_gid + 1, *account[4:]))
     monkeypatch.setattr(pwd, "getpwuid", lambda _: changed)
+    ask.placer.follow_settings()  # type: ignore[attr-defined]
     assert ask(-1, b"") == b"0"
 
 
@@ -232,6 +234,22 @@ def test_the_files_of_names_follow_the_table(tmp_path: Path) -> None:
     assert {path.name for path in tmp_path.iterdir()} == {"programs", "+new", "-ls"}
 
 
+def test_questions_are_answered_while_the_root_does_not_answer(ask: Ask, tree: Path) -> None:
+    os.mkfifo(tree / placement.SETTINGS)
+    placer: program_placer.Placer = ask.placer  # type: ignore[attr-defined]
+    daemon = multiprocessing.get_context("fork").Process(target=program_placer.place_programs, args=(placer, None))
+    daemon.start()
+    try:
+        with (tree / placement.SETTINGS).open("w"), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as client:
+            client.bind("")
+            client.settimeout(PATIENCE_S)
+            client.sendto(program_placer._MESSAGE.pack(-1, b""), str(tree / program_placer.DIRECTORY / "socket"))
+            assert client.recv(16) == b"0"
+    finally:
+        daemon.kill()
+        daemon.join()
+
+
 def test_without_a_list_there_is_no_table_and_one_complaint(
     tree: Path, ask: Ask, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -240,14 +258,14 @@ def test_without_a_list_there_is_no_table_and_one_complaint(
     assert table.read_text().startswith("\n+bash-ll\n@/tmp\n")
     assert table.with_name("+bash-ll").exists()
     (tree / placement.LIST).unlink()
-    placer.refresh()
-    placer.refresh()
+    placer.follow_settings()
+    placer.follow_settings()
     assert [path.name for path in table.parent.iterdir()] == ["socket"]
     [line] = capfd.readouterr().out.splitlines()
     assert "loadlevellist: No such file" in line
     (tree / placement.LIST).write_text("bash-ll\n")
     (tree / placement.SETTINGS).write_text("on = false\n")
-    placer.refresh()
+    placer.follow_settings()
     assert not table.exists()
 
 
