@@ -94,7 +94,6 @@ class Placer:
 
         This waits for the root's server, which must delay no answer: it has a thread of its own.
         """
-        _logs_in_with.cache_clear()
         try:
             self.settings = placement.read_loadlevel_settings(self.root)
             text = ""
@@ -108,6 +107,7 @@ class Placer:
         if complaint and complaint != self.complaint:
             self.say(f"error: {complaint}; until then no program is placed")
         self.complaint = complaint
+        _logs_in_with.cache_clear()  # only now, when the root has just answered
 
     def count_jobs(self) -> Counter[int]:
         """Take the tokens back, and return the number of jobs by node."""
