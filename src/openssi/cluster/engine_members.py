@@ -110,7 +110,7 @@ def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
 def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[MemberStep]:
     """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
 
-    Each step can be repeated, and the view of ``server`` changes last: the next plan finishes an interrupted one.
+    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one.
     """
     target = parse_engine_view(texts[MEMBERS]).members
     staying = [*sorted(running.online & target.keys() - {server}), server]
@@ -129,10 +129,10 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
     for number in leaving:
         yield server, [IN_LAYER, "crm_node", "--force", "--remove", f"node{number}"]
         yield server, [IN_LAYER, "fence_disk", "off", f"node{number}"]
-    for number in staying:
-        yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]
     if target.keys() - running.members.keys():  # the engine fences a new member: one that joins meanwhile is reset
         yield server, _WAIT
+    for number in staying:
+        yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]
 
 
 def _end_member(number: int, server: int, *, online: bool) -> Iterator[MemberStep]:

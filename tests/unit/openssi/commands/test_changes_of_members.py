@@ -129,7 +129,7 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
     assert call(f"{JOIN} --dry-run", monkeypatch) == 0 and not engine.asked("cpio")
     assert call(JOIN, monkeypatch) == 0
     assert "onnode 4 reboot" in capsys.readouterr().out
-    assert "crm_resource --wait" in engine.orders[-1][0]  # for the fence of the new member
+    assert engine.asked("crm_resource --wait") == [1]  # for the fence of the new member
     assert (engine.asked("boot device"), engine.asked("cpio")) == ([1, 2, 3, 4], [2, 3, 1])
     table = (engine.root / "etc/clustertab").read_text()
     assert {lines for order, lines in engine.orders if "cibadmin" in order} == {table}
