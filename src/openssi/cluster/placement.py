@@ -94,16 +94,18 @@ def read_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
     staying = [*settings.stay, *read_program_names(root / STAY)]
     lines = [*(f"+{name}" for name in levelled), *(f"@{path}" for path in _own_directories(root, init_node))]
     lines += [*(f"-{name}" for name in staying), f"={Path('/proc/self/ns/net').readlink()}"]
+    if not levelled:
+        return ""
     text = "".join(f"\n{line}" for line in lines) + "\n"
     size = len(os.fsencode(text))
-    if levelled and size > _LARGEST:
+    if size > _LARGEST:
         raise Error(
             f"/{LIST}: {size} bytes with the programs that stay and this node's mount points: expected at most {_LARGEST}"
         )
-    for line in lines if levelled else ():
+    for line in lines:
         if len(os.fsencode(line)) > (most := _LONGEST_LINE if line[0] == "@" else _NAME_MAX):
             raise Error(f"{line[1:40]}...: name of a program or mount point: expected under {most} bytes")
-    return text if levelled else ""
+    return text
 
 
 def _own_directories(root: Path, init_node: int) -> list[str]:

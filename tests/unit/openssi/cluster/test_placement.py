@@ -118,6 +118,10 @@ def test_a_line_that_the_library_could_not_read_is_an_error(tree: Path) -> None:
     with pytest.raises(Error, match="expected under 255 bytes"):
         placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 255,)), 1)
     assert "x" * 254 in placement.read_program_table(tree, LoadlevelSettings(stay=("x" * 254,)), 1)
+    (tree / "etc").mkdir(exist_ok=True)
+    (tree / "etc/fstab").write_text(f"/dev/sdb1 /{'x' * 1023} ext4 x-ssi.node=2 0 2\n")
+    with pytest.raises(Error, match="expected under 1024 bytes"):
+        placement.read_program_table(tree, LoadlevelSettings(), 1)
 
 
 def test_an_empty_list_levels_nothing(tree: Path) -> None:
