@@ -100,16 +100,25 @@ static int can_access(const char *path, int mode) {
 #endif
 }
 
-/* The first letters of the lines of PROGRAMS, in their order. */
-enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=' };
+/* The first letters of the lines of PROGRAMS, in their order; and that of the files for programs that were found to be static. */
+enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=', STATIC = '!' };
 
-/* True if PROGRAMS has a line of LEVELS or STAYS for ``name``. Each is a file beside it, too: one call finds that. */
+/* True if the daemon has a file for ``name``, as it has for each line of LEVELS and STAYS: one call finds that. */
 static int is_named(char sign, const char *name) {
     char path[sizeof DIRECTORY + NAME_MAX], *end = path;
     for (const char *at = DIRECTORY; *at;) *end++ = *at++;
     for (*end++ = sign; *name && end < path + sizeof path - 1;) *end++ = *name++;
     *end = 0;
     return !*name && can_access(path, F_OK);
+}
+
+/* Write ``number`` and a null byte, eleven bytes at most; returns where that byte is. */
+static char *write_number(char *text, unsigned number) {
+    char *end = text + 1;
+    for (unsigned rest = number; rest /= 10;) end++;
+    *end = 0;
+    for (char *at = end; at > text; number /= 10) *--at = (char)('0' + number % 10);
+    return end;
 }
 
 /* True if the open file ``table`` has a line of ``sign`` for one of ``words``; several words only for OWN_DIRECTORY.
@@ -167,10 +176,13 @@ static int must_stay(const char *file, list argv) {
     return is_named(STAYS, last_part(file)) || KERNEL(prctl, PR_GET_SECCOMP);
 }
 
-/* Return the type and permissions of a file; 0 if there is none. */
-static __attribute__((noinline)) unsigned read_mode(const char *path) {
+/* Return the type and permissions of a file, or 0 if there is none; ``version`` gets a hash of its inode and size. */
+static __attribute__((noinline)) unsigned read_mode(const char *path, unsigned *version) {
     struct statx file;
-    return KERNEL(statx, AT_FDCWD, path, 0, STATX_TYPE | STATX_MODE, &file) ? 0 : file.stx_mode;
+    if (KERNEL(statx, AT_FDCWD, path, 0, STATX_TYPE | STATX_MODE, &file)) return 0;
+    /* not asked for, or NFS would ask its server: what the kernel has at hand will do */
+    *version = file.stx_ino * 1000003 + file.stx_size;
+    return file.stx_mode;
 }
 
 /* True if ``path`` is a static program: one that names no dynamic linker among its first headers. */
@@ -187,12 +199,16 @@ static __attribute__((noinline)) int is_static(const char *path) {
     return found;
 }
 
-/* True if the program ``path`` stays, whatever it is given. */
-static int is_left_alone(const char *path) {
+/* True if the program ``path`` stays, whatever it is given; otherwise ``version`` is set as by read_mode(). */
+static int is_left_alone(const char *path, unsigned *version) {
     for (const char *at = path; *at; at++)
         if (after(at, "/sbin/") || after(at, "/lib/apt/")) return 1; /* apt's helpers share its locks and its cache */
-    unsigned mode = read_mode(path);
-    return !S_ISREG(mode) || mode & (S_ISUID | S_ISGID);
+    unsigned mode = read_mode(path, version);
+    if (!S_ISREG(mode) || mode & (S_ISUID | S_ISGID)) return 1;
+    char name[22], *end = write_number(name, *version);
+    *end++ = '.';
+    write_number(end, KERNEL(getuid));
+    return is_named(STATIC, name);
 }
 
 /* True if a shell, as onnode is one, would drop ``variable``: the exported functions of bash have such names. */
@@ -202,14 +218,19 @@ static int has_odd_name(const char *variable) {
     return *at != '=' || at == variable;
 }
 
-/* True if the environment ``env``, or a confinement, keeps any command here. */
-static int is_bound(list env) {
+/* True if the environment ``env`` keeps any command here, or the current directory, as far as that is seen without PROGRAMS. */
+static __attribute__((noinline)) int is_bound(list env) {
     /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
     for (; env && *env; env++)
         if (has_odd_name(*env) || after(*env, "NOTIFY_SOCKET=") || after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") ||
             after(*env, "DPKG_FRONTEND_LOCKED="))
             return 1;
-    return KERNEL(prctl, PR_GET_NO_NEW_PRIVS);
+    static const char own[][9] = {"/tmp", "/var/tmp", "/run", "/dev"};
+    char directory[256];
+    if (KERNEL(getcwd, directory, sizeof directory) < 0) return 0;
+    for (size_t i = 0; i < sizeof own / sizeof *own; i++)
+        if (names_directory(directory, own[i])) return 1;
+    return 0;
 }
 
 /* True if onnode could not take the place of this process. These cases are rare, and need the C library. */
@@ -231,10 +252,9 @@ static int leads_to_own_file(const char *name, int table, char path[static PATH_
     while (end && *path && (fd = KERNEL(openat, AT_FDCWD, path, O_PATH | O_CLOEXEC)) == -ENOENT)
         if ((end = strrchr(path, '/'))) *end = 0;
     if (fd < 0) return fd == -EMFILE || fd == -ENFILE || fd == -ENOMEM;
-    for (int unit = 1000000000; unit; unit /= 10)
-        if (fd >= unit || unit == 1) link[strlen(link)] = (char)('0' + fd / unit % 10);
+    write_number(link + strlen(link), fd);
     ssize_t length = readlink(link, path, PATH_BYTES - 1);
-    unsigned mode = read_mode(link);
+    unsigned mode = read_mode(link, &(unsigned){0});
     KERNEL(close, fd);
     path[length > 0 ? length : 0] = 0;
     return S_ISFIFO(mode) || S_ISSOCK(mode) || listed(table, OWN_DIRECTORY, (char *[]){path, 0});
@@ -243,7 +263,7 @@ static int leads_to_own_file(const char *name, int table, char path[static PATH_
 /* True if a command that has passed must_stay() would do on another node what it does here; frequent reasons against come first. */
 static __attribute__((noinline)) int can_move(const char *path, int search, list argv, list env, int table) {
     char directory[PATH_BYTES], network[64] = "";
-    if (KERNEL(getcwd, directory, sizeof directory) < 0 || *directory != '/') return 0;
+    if (KERNEL(prctl, PR_GET_NO_NEW_PRIVS) || KERNEL(getcwd, directory, sizeof directory) < 0 || *directory != '/') return 0;
     if (listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
     for (int fd = 3; fd < 10; fd++) /* onnode passes on the first three, and finds the rare higher ones itself */
         if (!KERNEL(fcntl, fd, F_GETFD)) return 0;
@@ -264,7 +284,7 @@ static __attribute__((noinline)) int can_move(const char *path, int search, list
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
 struct message {
     int pid; /* of a job that is started; ASK_EXEC: the sender becomes the job; ASK_SPAWN: its number follows */
-    char node[12]; /* "guest": the job has come from another one */
+    char node[12]; /* "guest": the job has come from another one; STATIC and its program's version: it stays */
 };
 enum { ASK_EXEC = 0, ASK_SPAWN = -1 };
 
@@ -306,8 +326,9 @@ enum { UNCHANGED, HERE, THERE };
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, struct message *message) {
     char path[search ? PATH_BYTES : 1];
+    unsigned version = 0;
     if (search && last_part(file) == file && find_program(file, environ, path, sizeof path)) file = path;
-    if (last_part(file) == file || is_left_alone(file)) return HERE;
+    if (last_part(file) == file || is_left_alone(file, &version)) return HERE;
     int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
     if (table < 0) return HERE;
     int moves = can_move(file, search, argv, env, table);
@@ -315,8 +336,12 @@ static __attribute__((noinline)) int ask_place(const char *file, int search, lis
     if (!moves || !send_message(message)) return HERE;
     /* only now: to open a file costs a call to the root's server, and to close it ends the caller's POSIX locks on it */
     if (!is_static(file)) return THERE;
-    strcpy(message->node, "0");
-    if (message->pid == ASK_EXEC) send_message(&(struct message){getpid(), "0"});
+    *message->node = STATIC;
+    write_number(message->node + 1, version);
+    if (message->pid == ASK_EXEC) {
+        message->pid = getpid();
+        send_message(message);
+    }
     return HERE;
 }
 

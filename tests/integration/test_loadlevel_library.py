@@ -67,8 +67,9 @@ def test_programs_that_stay_do_not_ask_and_count_in_a_burst_all_the_same(library
     rows = [
         line.split() for line in _run_beside_others("env", f"PYTHONPATH={ROOT}/src", *program, library).splitlines()
     ]
-    assert [row[:2] for row in rows] == [[b"fork", b"unasked"], [b"spawn", b"unasked"]]
-    assert all(abs(int(count) - 16) <= 2 for row in rows for count in row[2:]), rows
+    assert [row[:2] for row in rows[:2]] == [[b"fork", b"unasked"], [b"spawn", b"unasked"]]
+    assert all(abs(int(count) - 16) <= 2 for row in rows[:2] for count in row[2:]), rows
+    assert [row[1:] for row in rows[2:]] == 2 * [[b"True", b"False", b"True"]], "a static program is asked for once"
 
 
 def test_a_program_is_found_as_the_c_library_finds_it(library: Path, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ import signal
 import socket
 import struct
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,6 +27,8 @@ _CREDENTIALS = struct.Struct("3i")
 _PERIOD_S = 2.0
 _MOST_JOBS = 900  # each keeps a file open
 _GUEST = b"guest"  # in the place of the node: a program that another node has placed here
+_STATIC = b"!"  # in that place, too, before a number for the file of a static program
+_MOST_STATIC = 1000
 
 
 def write_default_list(root: Path) -> None:
@@ -69,6 +71,7 @@ class Placer:
         self.due = 0.0
         self.complaint = ""
         self.lent = 0  # tokens that have not come back
+        self.static: deque[Path] = deque()  # the files of remember_static(), oldest first
         path = root / DIRECTORY / "socket"
         path.unlink(missing_ok=True)
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -144,6 +147,9 @@ class Placer:
         process, text = _MESSAGE.unpack(data)
         if process > 0:  # a job that was started
             node = text.rstrip(b"\0")
+            if node.startswith(_STATIC) and node[1:].isdigit():
+                self.remember_static(int(node[1:]), uid)
+                node = b"0"
             if (node == _GUEST or node.isdigit()) and _owner(process) == uid:
                 self.watch(process, self.number if node == _GUEST else int(node) or self.number)
                 if node == _GUEST:
@@ -163,6 +169,15 @@ class Placer:
             pass  # it did not wait
         if process == _ASK_EXEC:  # otherwise when the job's number has come
             self.renew_tokens()
+
+    def remember_static(self, version: int, uid: int) -> None:
+        """Spare the library its next question about a static program; only for the user ``uid``, who may have lied."""
+        path = self.root / DIRECTORY / f"!{version}.{uid}"
+        with contextlib.suppress(OSError):  # it is known, or /run is full
+            path.touch(exist_ok=False)
+            self.static.append(path)
+            if len(self.static) > _MOST_STATIC:
+                self.static.popleft().unlink()
 
     def watch(self, process: int, node: int) -> None:
         """Count ``process`` as a job of ``node`` until it ends, unless there are too many."""

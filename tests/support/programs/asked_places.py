@@ -14,7 +14,9 @@ from pathlib import Path
 LIBRARY = sys.argv[1]
 DIRECTORY = Path("/run/openssi-loadlevel")
 subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
+subprocess.run(["mount", "--bind", "/run", "/mnt"], check=True)  # all that is started in /run stays
 DIRECTORY.mkdir()
+Path("/mnt/own").mkdir()
 LONGEST = "x" * 254
 # "@/var/tmp" lies across the end of the first part that the library reads
 table = [
@@ -26,6 +28,7 @@ table = [
     "@/tmp",
     *(f"@/media/{number}" for number in range(200)),
     "@/scratch",
+    "@/mnt/own",
     *(f"-perl{number}" for number in range(200)),
     "-bash-ll",
     "-sh",
@@ -65,17 +68,18 @@ os.execvp(sys.argv[1], sys.argv[1:])
 """
 # (directory, words before the command, a word of it, variable)
 CASES = {
-    "plain": ("/", [], "x", ""),
+    "plain": ("/mnt", [], "x", ""),
     "temporary_directory": ("/var/tmp", [], "x", ""),
     "temporary_file": ("/", [], "-I/tmp/x", ""),
+    "in_own_disk": ("/mnt/own", [], "x", ""),
     "own_disk": ("/", [], "/scratch", ""),
     "similar_name": ("/", [], "/scratches/x", ""),
     "relative_name": ("/var", [], "tmp/x", ""),
-    "link": ("/run", [], "link", ""),
+    "link": ("/mnt", [], "link", ""),
     "new_file_behind_link": ("/", [], "--output=/run/link/new/x", ""),
-    "short_option_with_link": ("/run", [], "-olink/x", ""),
+    "short_option_with_link": ("/mnt", [], "-olink/x", ""),
     "pipe_in_option": ("/", [], "--input=/run/pipe", ""),
-    "pipe_with_long_name": ("/run", [], f"{'./' * 520}pipe", ""),
+    "pipe_with_long_name": ("/mnt", [], f"{'./' * 520}pipe", ""),
     "pipe_with_one_descriptor": ("/", ["sh", "-c", "ulimit -n 4; exec /run/render /run/pipe"], "x", ""),
     "pipe": ("/", [], "/run/pipe", ""),
     "open_file": ("/", ["sh", "-c", "perl 7</dev/null"], "x", ""),

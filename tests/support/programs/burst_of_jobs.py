@@ -1,6 +1,7 @@
 """Run as root in namespaces of its own, for mounts and IPC, with the library of load levelling and its daemon, on the first of three idle nodes.
 
 For fork() and for posix_spawn(), prints whether the daemon was asked for twenty programs in a row, and where 48 at once ran.
+Then, while the others are better: whether it was asked for a static program, for the same again, and when that has become a script.
 """
 
 import ctypes
@@ -11,6 +12,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 from openssi.cluster import load_figures, placement, program_placer
@@ -41,6 +43,18 @@ for name, text in {
     Path(name).chmod(0o755)
 subprocess.run(["mount", "-t", "overlay", "-o", f"lowerdir={ROOT}/bin:/usr/bin", "none", "/usr/bin"], check=True)
 
+
+def count_messages(placer: program_placer.Placer, argv: list[str]) -> int:
+    """Run ``argv``, and return how many messages ``placer`` has got."""
+    count = 0
+    with subprocess.Popen(argv, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
+        while process.poll() is None or select.select([placer.socket], [], [], 0)[0]:
+            if select.select([placer.socket], [], [], 0.05)[0]:
+                placer.answer()
+                count += 1
+    return count
+
+
 for name, (shell, in_a_row, at_once) in STARTERS.items():
     placer = program_placer.Placer(ROOT, 1, 1, print)
     placer.follow_settings()
@@ -57,3 +71,12 @@ for name, (shell, in_a_row, at_once) in STARTERS.items():
         nodes = Counter(int(jobs.stdout.readline()) for _ in range(48))
     os.kill(daemon, signal.SIGKILL)
     print(*(nodes[number] for number in LOADS))
+
+Path(load_figures.FILE).write_text(load_figures.format_loads({**LOADS, 1: replace(LOADS[1], pressure=1.0)}))
+for name, (shell, in_a_row, _) in STARTERS.items():
+    placer = program_placer.Placer(ROOT, 1, 1, print)
+    placer.refresh()
+    subprocess.run(["cc", "-static", "-xc", "-", "-o", "job"], input=b"int main(void) {}", check=True)
+    counts = [count_messages(placer, [shell, "-c", in_a_row]) for _ in range(2)]
+    Path("job").write_text("#!/bin/sh\n")
+    print(name, *map(bool, [*counts, count_messages(placer, [shell, "-c", in_a_row])]))

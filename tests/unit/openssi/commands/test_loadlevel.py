@@ -228,6 +228,17 @@ def test_jobs_beyond_the_limit_are_not_counted(ask: Ask, monkeypatch: pytest.Mon
     assert list(ask.placer.jobs.values()) == [(2, os.getpid())]  # type: ignore[attr-defined]
 
 
+def test_the_latest_static_programs_are_remembered_for_their_user(
+    ask: Ask, tree: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(program_placer, "_MOST_STATIC", 2)
+    for text in (b"!1", b"!2", b"!2", b"!4294967295", b"!", b"!/../x", b"!5.7"):
+        ask(os.getpid(), text)
+    names = {path.name for path in (tree / program_placer.DIRECTORY).glob("!*")}
+    assert names == {f"!2.{os.getuid()}", f"!4294967295.{os.getuid()}"}
+    assert list(ask.placer.jobs.values()) == [(1, os.getpid())]  # type: ignore[attr-defined]
+
+
 def test_the_files_of_names_follow_the_table(tmp_path: Path) -> None:
     program_placer.write_program_table(tmp_path, "\n+old\n-ls\n")
     program_placer.write_program_table(tmp_path, "\n+new\n@/tmp\n-ls\n-../x\n-a\0b\n=net:[1]\n")
