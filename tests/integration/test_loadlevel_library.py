@@ -40,7 +40,7 @@ def test_only_a_command_that_would_do_the_same_elsewhere_may_leave(library: Path
     assert asked.split() == [
         b"plain",
         b"similar_name",
-        b"static",  # it stays, but counts as a job
+        b"static",  # only the answer "there" lets the library look at the file
         b"system_of_listed",
         b"listed",
         b"longest_name",
@@ -69,7 +69,7 @@ def test_programs_that_stay_do_not_ask_and_count_in_a_burst_all_the_same(library
     ]
     assert [row[:2] for row in rows[:2]] == [[b"fork", b"unasked"], [b"spawn", b"unasked"]]
     assert all(abs(int(count) - 16) <= 2 for row in rows[:2] for count in row[2:]), rows
-    assert [row[1:] for row in rows[2:]] == 2 * [[b"True", b"False", b"True"]], "a static program is asked for once"
+    assert [row[1:] for row in rows[2:]] == 2 * [[b"True", b"False", b"True"]], "a static program is remembered"
 
 
 def test_a_program_is_found_as_the_c_library_finds_it(library: Path, tmp_path: Path) -> None:

@@ -173,11 +173,14 @@ class Placer:
     def remember_static(self, version: int, uid: int) -> None:
         """Spare the library its next question about a static program; only for the user ``uid``, who may have lied."""
         path = self.root / DIRECTORY / f"!{version}.{uid}"
-        with contextlib.suppress(OSError):  # it is known, or /run is full
-            path.touch(exist_ok=False)
+        if path.exists():
+            return
+        with contextlib.suppress(OSError):  # /run is full
+            if len(self.static) < _MOST_STATIC:
+                path.touch()
+            else:  # a user could keep each removed file open
+                self.static.popleft().rename(path)
             self.static.append(path)
-            if len(self.static) > _MOST_STATIC:
-                self.static.popleft().unlink()
 
     def watch(self, process: int, node: int) -> None:
         """Count ``process`` as a job of ``node`` until it ends, unless there are too many."""

@@ -71,6 +71,7 @@ CASES = {
     "plain": ("/mnt", [], "x", ""),
     "temporary_directory": ("/var/tmp", [], "x", ""),
     "temporary_file": ("/", [], "-I/tmp/x", ""),
+    "known_without_the_table": ("/run", [], "x", ""),
     "in_own_disk": ("/mnt/own", [], "x", ""),
     "own_disk": ("/", [], "/scratch", ""),
     "similar_name": ("/", [], "/scratches/x", ""),

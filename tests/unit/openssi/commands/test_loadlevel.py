@@ -232,8 +232,11 @@ def test_the_latest_static_programs_are_remembered_for_their_user(
     ask: Ask, tree: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(program_placer, "_MOST_STATIC", 2)
-    for text in (b"!1", b"!2", b"!2", b"!4294967295", b"!", b"!/../x", b"!5.7"):
-        ask(os.getpid(), text)
+    ask(os.getpid(), b"!1")
+    with (tree / program_placer.DIRECTORY / f"!1.{os.getuid()}").open() as oldest:
+        for text in (b"!2", b"!2", b"!4294967295", b"!", b"!/../x", b"!5.7"):
+            ask(os.getpid(), text)
+        assert os.fstat(oldest.fileno()).st_nlink, "a removed file that is open would still take room"
     names = {path.name for path in (tree / program_placer.DIRECTORY).glob("!*")}
     assert names == {f"!2.{os.getuid()}", f"!4294967295.{os.getuid()}"}
     assert list(ask.placer.jobs.values()) == [(1, os.getpid())]  # type: ignore[attr-defined]
