@@ -299,6 +299,9 @@ def test_all_members_reboot_one_after_the_other_while_the_root_is_written_to(mem
     first = members.server(NUMBERS)
     members.lab.machines[3].send("(while echo $((n+=1)) >>/srv/numbers && sync /srv/numbers; do sleep 1; done) &\n")
     members.roll(3, [3 - first, first], "-x 3")
+    # The last two that have left have said so: nobody has waited for their timeout.
+    departures = "/usr/lib/openssi/in-layer grep -E 'Members left|leave message' /var/log/corosync.log"
+    members.ok(f"{departures} | tail -n 2 | grep -c 'Members left' | grep 2", on=3)
     assert members.server(NUMBERS) == 3 - first
     members.goes_on()
     members.ok("kill %%", on=3)
