@@ -1,4 +1,4 @@
-"""Each member is cut off, and each pair of members from each other, with watchdogs or boards: the other two go on, and no write or lock is lost."""
+"""Each member is cut off, and each pair of members from each other, with each kind of fencing: the other two go on, and no write or lock is lost."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
+from support import disk_array, lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
 from support.member_consoles import find_server, switch_all_off
@@ -60,7 +60,7 @@ def start_boards(debian: chroot.Chroot, lab: Lab, stack: ExitStack) -> str:
     return "".join(lines)
 
 
-@pytest.mark.parametrize("fence", ["watchdog", "board"])
+@pytest.mark.parametrize("fence", ["watchdog", "board", "disk"])
 def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, fence: str) -> None:
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     with ExitStack() as stack:
@@ -69,8 +69,13 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         lab = stack.enter_context(Lab(tmp_path, tmp_path, nice=-10))
         boards = start_boards(debian, lab, stack) if fence == "board" else ""
         disk = small_members.make_root(project, debian.path, tmp_path)
-        members = small_members.make_members(project, debian.path, SETTINGS, lab, {1: disk, 2: disk}, boards=boards)
-        watch = Watch(replace(members, netdev=switch.netdev))
+        settings = replace(SETTINGS, reserve_disk=fence == "disk")
+        drivers = disk_array.DRIVERS if settings.reserve_disk else ()
+        members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}, drivers, boards)
+        members = replace(members, netdev=switch.netdev)
+        if settings.reserve_disk:
+            members = stack.enter_context(disk_array.run_disk_array(debian.path, members))
+        watch = Watch(members)
         watch.wait_for_all()
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])

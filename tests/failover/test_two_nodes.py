@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
+from support import disk_array, lost_server, package_chroot
 from support.member_consoles import (
     expect_no_reset,
     find_server,
@@ -82,6 +83,30 @@ def test_boards_decide_for_the_server_and_take_the_root_from_one_that_hangs(
         assert not server.running
         lab.machines[3 - first].wait("WRITTEN ", PATIENCE_S)
         lost_server.check_root(disk, switch_all_off(lab))
+
+
+def test_a_reserved_disk_keeps_out_a_server_that_was_paused_and_a_kernel_that_stops_restarts(
+    project: Project, debian: Chroot, tmp_path: Path
+) -> None:
+    settings = FailoverSettings(f"UUID={DISK}", token_ms=10000, reserve_disk=True)
+    with Lab(tmp_path, tmp_path, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
+        members = small_members.make_members(project, debian.path, settings, lab, {1: disk}, disk_array.DRIVERS)
+        with disk_array.run_disk_array(debian.path, replace(members, netdev=f"vde,sock={lab.switch}")) as members:
+            first = join(members, 1, 2)
+            server, other = lab.machines[first], lab.machines[3 - first]
+            server.monitor("stop")
+            other.wait(SERVES, PATIENCE_S)
+            other.wait("WRITTEN ", PATIENCE_S)
+            server.monitor("cont")
+            server.wait_end(PATIENCE_S)
+            assert join(members, first) == 3 - first
+
+            other.send("start echo c >/proc/sysrq-trigger\n")
+            other.wait_end(PATIENCE_S)
+            lab.machines[first].wait(SERVES, PATIENCE_S)
+            lab.machines[first].wait("WRITTEN ", PATIENCE_S)
+            lost_server.check_root(disk, switch_all_off(lab))
 
 
 def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_switched_one_node_off(

@@ -27,9 +27,14 @@ def wait_for_more(machine: Machine, words: str, count: int) -> None:
     assert machine.running, machine.log
 
 
+def is_alive(machine: Machine) -> bool:
+    """Return False if ``machine`` is off, or its kernel has stopped, as when the root's disk refuses a write."""
+    return machine.running and "Kernel panic - not syncing" not in machine.text
+
+
 def list_servers(lab: Lab) -> list[int]:
     """Return the numbers of the running machines that serve the root, as they say."""
-    texts = {number: machine.text for number, machine in lab.machines.items() if machine.running}
+    texts = {number: machine.text for number, machine in lab.machines.items() if is_alive(machine)}
     return [number for number, text in texts.items() if text.rfind(SERVES) > text.rfind("has left the root")]
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from openssi.core.qemu import Machine
 from openssi_build.lab.small_members import SmallMembers
-from support.member_consoles import SETTLED, ask_engine, find_server, list_servers
+from support.member_consoles import SETTLED, ask_engine, find_server, is_alive, list_servers
 from support.waiting import eventually
 
 _FLOCK = "/lib/ld --library-path /lib /lib/flock"
@@ -32,7 +32,7 @@ class Watch:
         def look() -> bool:
             servers = list_servers(lab)
             assert len(servers) < 2, f"nodes {servers} serve the root at once"
-            twice = [machine.name for machine in self.list_former_holders() if machine.running]
+            twice = [machine.name for machine in self.list_former_holders() if is_alive(machine)]
             assert not twice, f"the lock of {twice} was given to another node while they run"
             for number in self.members.numbers:
                 if number not in lab.machines or not lab.machines[number].running:

@@ -1,0 +1,54 @@
+"""A disk with persistent reservations for small members: a further machine serves it with the kernel's iSCSI target."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from openssi.initrd import failover_layer
+from openssi_build.lab.machines import Lab
+from openssi_build.lab.small_members import SmallMembers
+from support.waiting import PATIENCE_S
+
+DRIVERS = ("target_core_iblock", "iscsi_target_mod", "iscsi_tcp", "crc32c_generic", "sd_mod")
+_NUMBER = 9  # of the machine
+_NAME = "iqn.2001-01.test"
+# in the boot image of all machines, before the hook that starts the engine
+_HOOK = f"""
+case $ssi_node in
+1 | 2) /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a 10.10.0.{_NUMBER} ;;
+{_NUMBER})
+    until [ -b /dev/vda ]; do sleep 1; done
+    mkdir -p /var/target/pr
+    mount -t configfs configfs /sys/kernel/config
+    disk=/sys/kernel/config/target/core/iblock_0/disk group=/sys/kernel/config/target/iscsi/{_NAME}:disk/tpgt_1
+    mkdir -p $disk $group/lun/lun_0 $group/np/0.0.0.0:3260
+    echo udev_path=/dev/vda >$disk/control
+    echo 1 >$disk/enable
+    ln -s $disk $group/lun/lun_0/disk
+    echo 0 >$group/attrib/authentication
+    echo 1 >$group/attrib/generate_node_acls
+    echo 0 >$group/attrib/demo_mode_write_protect
+    echo 1 >$group/enable
+    say "the disk is served"
+    while sleep 1000; do :; done
+    ;;
+esac
+"""
+
+
+@contextmanager
+def run_disk_array(debian: Path, members: SmallMembers) -> Iterator[SmallMembers]:
+    """Yield ``members``, whose image has DRIVERS, with their disk in a machine on their ``netdev``."""
+    directory = members.lab.directory / "array"
+    directory.mkdir()
+    (directory / "programs").write_text("/usr/sbin/iscsistart\n")
+    archive = failover_layer.pack_layer(debian, {"lib/openssi/hooks/before-root/array": _HOOK}, directory)
+    image = directory / "initrd.img"
+    image.write_bytes(members.image.read_bytes() + archive)
+    with Lab(directory, directory, nice=-10) as lab:
+        array = replace(members, lab=lab, image=image, disks={_NUMBER: members.disks[1]})
+        array.start(_NUMBER).wait("the disk is served", PATIENCE_S)
+        yield replace(members, image=image, disks={})
