@@ -125,8 +125,11 @@ def main(words: list[str]) -> None:
             "under fakeroot": ("job-script", {**levelled, "FAKEROOTKEY": "1"}),
         }
         examined = measure_calls(count, cases)
-        os.chdir("/run")
-        figures = [usual, examined | measure_calls(count, {"in a directory of this node": ("job-script", levelled)})]
+        # The library knows /run by itself. It finds /proc in the table, as it does a disk of this node.
+        for reason, directory in (("in /run", "/run"), ("in another directory of this node", "/proc")):
+            os.chdir(directory)
+            examined |= measure_calls(count, {reason: ("job-script", levelled)})
+        figures = [usual, examined]
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))
 
