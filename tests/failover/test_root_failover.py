@@ -1,7 +1,6 @@
 """Root failover on installed machines, typed as README.hardmounts says: on, a power cut, the whole cluster off and on, off.
 
-Then the same with a copy of the root on a disk of its own in two machines, as README.drbd says. Load levelling and the CVIP are
-set up before, by their READMEs, and a fourth machine is the client.
+Load levelling and the CVIP are set up before, by their READMEs, and a fourth machine is the client.
 """
 
 from __future__ import annotations
@@ -12,23 +11,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.installed_members import NUMBERS, Members
+from support.installed_members import COMPILER, NUMBERS, Members, open_lab
 from support.outside_client import ADDRESS, CVIP, PEER, PEER_PORT, OutsideClient, run_client
-from support.tools import needs
-from support.tour import empty
 
-from openssi.core import run
-from openssi_build.lab import disk_image, guide, machines
-from openssi_build.lab.machines import Lab
+from openssi_build.lab import machines
 from openssi_build.lab.small_members import SERVES
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
-HOME = "5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"
 LOGIN = f"ssh -nq -i /key -o StrictHostKeyChecking=accept-new {CVIP} cat /run/ssi/nodenum"
-COMPILER = ("gcc", "libc6-dev", "make")
 MAKEFILE = (
     "sum: main.o 1.o 2.o 3.o 4.o 5.o 6.o; ./compile -o $@ $^",
     "%.o: %.c; ./compile -O2 -g -c $<",
@@ -42,18 +35,8 @@ def members(
     project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Members]:
     """Debian on a disk that two machines reach, empty disks, and a repository to install from."""
-    needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
-    directory = tmp_path_factory.mktemp("failover")
-    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nginx", *COMPILER]
-    disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
-    run.run(["cp", "--sparse=always", disk, directory / "shared.img"])
-    for name in ("node1", "node2", "node3", "node4", "home"):
-        empty(directory / f"{name}.img", 512 * 2**20)
-    with Lab(directory, built_repo, nice=-10) as lab:  # as in tests/boot/test_failover.py
-        steps = guide.read_guide(root, built_repo, lab.url, machines.CARD, machines.NETWORK)
-        for name in ("CVIP", "loadlevel"):
-            steps.update(guide.parse_steps((root / f"docs/README.{name}.md").read_text()))
-        yield Members(lab, steps)
+    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("failover")) as members:
+        yield members
 
 
 @pytest.fixture(scope="module")
@@ -64,15 +47,7 @@ def client(project: Project, members: Members) -> Iterator[OutsideClient]:
 
 
 def test_two_nodes_are_installed(members: Members) -> None:
-    members.switch_on(1, "shared")
-    members.one.wait(PROMPT, BOOT_S)
-    members.give_address()
-    members.name_the_repository()
-    members.pin_the_repository()
-    members.upgrade()
-    members.install()
-    members.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
-    members.restart()
+    members.install_first_node()
     members.add_machine(2)
     members.reached.add("two")
 
@@ -201,12 +176,7 @@ def test_a_node_is_up_again_when_its_agent_was_stopped_and_started(members: Memb
 
 def test_root_failover_is_switched_on(members: Members) -> None:
     members.needs("nodes")
-    members.ok("ssi-create --yes --root-failover yes")
-    members.ok("echo i6300esb >>/etc/modules; onall modprobe i6300esb")
-    for number, reaches in ((1, ""), (2, "--failover"), (3, "")):
-        members.give_boot_device(number, reaches)
-    members.ok(f"mkfs.ext4 -q -U {HOME} /dev/vdb")
-    members.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
+    members.prepare_failover()
     members.switch_failover_on()
     members.reached.add("on")
 
@@ -310,42 +280,4 @@ def test_all_members_reboot_one_after_the_other_while_the_root_is_written_to(mem
 def test_root_failover_is_switched_off(members: Members) -> None:
     members.needs("started")
     members.switch_failover_off()
-    members.copy = empty(members.lab.directory / "copy.img", (members.lab.directory / "shared.img").stat().st_size)
     members.start_without_failover()
-    members.reached.add("off")
-
-
-def test_the_root_gets_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
-    members.needs("off")
-    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
-    members.ok("ssi-failover convert")
-    members.one.send("reboot\n")
-    members.come_back()
-    members.until("cluster -v | grep -c UP", r"^3$", BOOT_S)
-    members.switch_failover_on(" --copy 1:/dev/vda1 --copy 2:/dev/vda1")
-    members.wait_for_equal_copies()
-    members.come_back_as_a_node(members.lose_server())
-    members.wait_for_equal_copies()
-    members.reached.add("copies")
-
-
-def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members) -> None:
-    members.needs("copies")
-    members.move_root(1)
-    members.lab.machines[2].kill()
-    assert members.copy
-    empty(members.copy, members.copy.stat().st_size)
-    members.come_back_as_a_node(2)
-    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
-    members.ok("ssi-failover on --copy 2:/dev/vda1:/dev/sda2")
-    members.lab.machines[2].kill()
-    members.come_back_as_a_node(2)
-    members.wait_for_equal_copies()
-    members.reached.add("replaced")
-
-
-def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Members) -> None:
-    members.needs("replaced")
-    members.switch_failover_off()
-    members.start_without_failover()
-    members.ok("ssi-failover unconvert && ! /usr/lib/openssi/metadata-room free /dev/vda1")

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.qemu import qemu_command
-from openssi_build.lab import machines
+from openssi_build.lab import disk_image, guide, machines
 from openssi_build.lab.walk import BOOT_S, PROMPT
+from openssi_build.project import Project
 from support.outside_client import CVIP, PEER, PEER_PORT
-from support.tour import Tour
+from support.tools import needs
+from support.tour import Tour, empty
 
 NUMBERS = (1, 2, 3)
+HOME = "5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"
+COMPILER = ("gcc", "libc6-dev", "make")
 SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
 
 
@@ -58,6 +64,18 @@ class Members(Tour):
         """Start machine ``number`` from ``first``."""
         self.lab.start(number, self.command(number, first))
 
+    def install_first_node(self) -> None:
+        """Follow the guide on machine 1, and install openssi-failover, too."""
+        self.switch_on(1, "shared")
+        self.one.wait(PROMPT, BOOT_S)
+        self.give_address()
+        self.name_the_repository()
+        self.pin_the_repository()
+        self.upgrade()
+        self.install()
+        self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
+        self.restart()
+
     def add_machine(self, number: int, *, failover: bool = False) -> None:
         """Start machine ``number`` from its card, and make it a node of a cluster with or without root ``failover``."""
         # A card asks for some seconds only, and the root may just have moved.
@@ -71,6 +89,15 @@ class Members(Tour):
         self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
         self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
         self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
+
+    def prepare_failover(self) -> None:
+        """Give each node a watchdog and a boot device; nodes 1 and 2 are to serve the root and /home."""
+        self.ok("ssi-create --yes --root-failover yes")
+        self.ok("echo i6300esb >>/etc/modules; onall modprobe i6300esb")
+        for number, reaches in ((1, ""), (2, "--failover"), (3, "")):
+            self.give_boot_device(number, reaches)
+        self.ok(f"mkfs.ext4 -q -U {HOME} /dev/vdb")
+        self.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
 
     def move_root(self, number: int) -> None:
         """Let node ``number`` serve the root."""
@@ -180,3 +207,19 @@ class Members(Tour):
         number = int(re.findall(r"node (\d): serves the root", output)[0])
         self.until("cluster -v", rf"^{number}: UP .* init", BOOT_S, on=on)
         return number
+
+
+@contextmanager
+def open_lab(project: Project, root: Path, repository: Path, directory: Path) -> Iterator[Members]:
+    """Yield machines that are off: Debian on the root's disk, empty disks in ``directory``, and ``repository`` to install from."""
+    needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
+    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nginx", *COMPILER]
+    disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
+    run.run(["cp", "--sparse=always", disk, directory / "shared.img"])
+    for name in ("node1", "node2", "node3", "node4", "home"):
+        empty(directory / f"{name}.img", 512 * 2**20)
+    with machines.Lab(directory, repository, nice=-10) as lab:  # as in tests/boot/test_failover.py
+        steps = guide.read_guide(root, repository, lab.url, machines.CARD, machines.NETWORK)
+        for name in ("CVIP", "loadlevel"):
+            steps.update(guide.parse_steps((root / f"docs/README.{name}.md").read_text()))
+        yield Members(lab, steps)

@@ -1,0 +1,70 @@
+"""A copy of the root on a disk of its own in two installed machines, typed as README.drbd says: there, a new disk, and back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from support.installed_members import Members, open_lab
+from support.tour import empty
+
+from openssi_build.lab.walk import BOOT_S
+from openssi_build.project import Project
+
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
+
+
+@pytest.fixture(scope="module")
+def members(
+    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Members]:
+    """Machine 1 has Debian on its disk, machine 2 an empty disk of that size."""
+    directory = tmp_path_factory.mktemp("mirror")
+    with open_lab(project, root, built_repo, directory) as members:
+        members.copy = empty(directory / "copy.img", (directory / "shared.img").stat().st_size)
+        yield members
+
+
+def test_three_nodes_are_installed(members: Members) -> None:
+    members.install_first_node()
+    members.add_machine(2)
+    members.add_machine(3)
+    members.prepare_failover()
+    members.reached.add("nodes")
+
+
+def test_the_root_gets_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
+    members.needs("nodes")
+    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
+    members.ok("ssi-failover convert")
+    members.one.send("reboot\n")
+    members.come_back()
+    members.until("cluster -v | grep -c UP", r"^3$", BOOT_S)
+    members.switch_failover_on(" --copy 1:/dev/vda1 --copy 2:/dev/vda1")
+    members.wait_for_equal_copies()
+    members.come_back_as_a_node(members.lose_server())
+    members.wait_for_equal_copies()
+    members.reached.add("copies")
+
+
+def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members) -> None:
+    members.needs("copies")
+    members.move_root(1)
+    members.lab.machines[2].kill()
+    assert members.copy
+    empty(members.copy, members.copy.stat().st_size)
+    members.come_back_as_a_node(2)
+    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
+    members.ok("ssi-failover on --copy 2:/dev/vda1:/dev/sda2")
+    members.lab.machines[2].kill()
+    members.come_back_as_a_node(2)
+    members.wait_for_equal_copies()
+    members.reached.add("replaced")
+
+
+def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Members) -> None:
+    members.needs("replaced")
+    members.switch_failover_off()
+    members.start_without_failover()
+    members.ok("ssi-failover unconvert && ! /usr/lib/openssi/metadata-room free /dev/vda1")
