@@ -70,6 +70,10 @@ def test_the_ha_layer_mounts_what_moves_with_the_root_and_no_node_does(tree: Pat
     (tree / "cluster/etc").mkdir(parents=True)
     (tree / "cluster/etc/failover.fstab").write_text("# written\nUUID=3 /mnt ext4 rw 0 0\n")
     assert script(lines, tree, "fstab").splitlines() == []
+    # Another node serves them, and this one has booted from the network.
+    (tree / "run/ssi/failover").unlink()
+    as_node(tree, 1, "node")
+    assert script(lines, tree, "fstab").splitlines() == []
 
 
 @pytest.mark.parametrize(
