@@ -29,6 +29,6 @@ def test_another_node_takes_the_root_over_and_nothing_that_was_written_is_lost(
         further = tmp_path / "further.img"
         disk = small_members.make_root(project, session.path, tmp_path, further=further, pause_s=3)
         members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
-        _, written = lost_server.lose_the_server(replace(members, further=further))
+        _, written = lost_server.lose_the_server(replace(members, further={1: further, 2: further}))
     lost_server.check_root(disk, set())
     lost_server.check_root(further, written, "/")

@@ -1,4 +1,4 @@
-"""A copy of the root on a disk of its own in two installed machines, typed as README.drbd says: there, a new disk, and back."""
+"""Copies of the root and of /home in two installed machines, typed as README.drbd says: there, a new disk, and back."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from support.installed_members import Members, open_lab
-from support.tour import empty
 
 from openssi_build.lab.walk import BOOT_S
 from openssi_build.project import Project
@@ -19,10 +18,11 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 def members(
     project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Members]:
-    """Machine 1 has Debian on its disk, machine 2 an empty disk of that size."""
-    directory = tmp_path_factory.mktemp("mirror")
-    with open_lab(project, root, built_repo, directory) as members:
-        members.copy = empty(directory / "copy.img", (directory / "shared.img").stat().st_size)
+    """Machine 1 has Debian on its disk, machine 2 empty disks."""
+    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("mirror")) as members:
+        members.mirrored = True
+        members.insert_empty_disk("shared")
+        members.insert_empty_disk("home")
         yield members
 
 
@@ -30,18 +30,21 @@ def test_three_nodes_are_installed(members: Members) -> None:
     members.install_first_node()
     members.add_machine(2)
     members.add_machine(3)
-    members.prepare_failover()
+    for number in (1, 2):
+        members.ok(f"printf ',64M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/vdb")
+    members.prepare_failover("/dev/vdb1")
     members.reached.add("nodes")
 
 
-def test_the_root_gets_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
+def test_the_root_and_home_get_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
     members.needs("nodes")
     members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
     members.ok("ssi-failover convert")
     members.one.send("reboot\n")
     members.come_back()
     members.until("cluster -v | grep -c UP", r"^3$", BOOT_S)
-    members.switch_failover_on(" --copy 1:/dev/vda1 --copy 2:/dev/vda1")
+    members.ok("findmnt /home && echo before >/home/old")
+    members.switch_failover_on("".join(f" --copy {n}:/dev/vda1 --copy /home={n}:/dev/vdb1:/dev/vdb2" for n in (1, 2)))
     members.wait_for_equal_copies()
     members.come_back_as_a_node(members.lose_server())
     members.wait_for_equal_copies()
@@ -52,8 +55,7 @@ def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members)
     members.needs("copies")
     members.move_root(1)
     members.lab.machines[2].kill()
-    assert members.copy
-    empty(members.copy, members.copy.stat().st_size)
+    members.insert_empty_disk("shared")
     members.come_back_as_a_node(2)
     members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
     members.ok("ssi-failover on --copy 2:/dev/vda1:/dev/sda2")
@@ -67,4 +69,5 @@ def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Me
     members.needs("replaced")
     members.switch_failover_off()
     members.start_without_failover()
+    members.ok("findmnt --source /dev/vdb1 /home && grep before /home/old && grep . /home/file")
     members.ok("ssi-failover unconvert && ! /usr/lib/openssi/metadata-room free /dev/vda1")

@@ -13,7 +13,6 @@ from support.waiting import PATIENCE_S
 
 from openssi.cluster import failover
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.initrd import codecs, cpio
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.project import Project
@@ -23,7 +22,7 @@ pytestmark = pytest.mark.boot
 
 DISK_MIB = 400
 # What node 1 sends gets lost. Node 2 comes back at another address: so nothing ends the old connection, which has pages of DRBD's to send.
-_PLAY = rb"""
+_PLAY = r"""
 export PATH=/usr/lib/drbd:/usr/sbin:/usr/bin:/bin
 wait_for() { until grep -Eq "$1" /proc/drbd; do grep MemAvailable /proc/meminfo; sleep 1; done; }
 printf '1 10.10.0.1 /dev/vda internal\n2 10.10.0.2 /dev/vda internal\n' >/etc/failover.mirror
@@ -54,9 +53,7 @@ def test_the_node_with_the_complete_copy_keeps_its_memory(project: Project, tmp_
         small_members.make_root(project, debian.path, tmp_path)
         disks = {number: empty(tmp_path / f"disk{number}.img", DISK_MIB * small_members.MIB) for number in (1, 2)}
         members = small_members.make_members(project, debian.path, settings, lab, disks, [failover.MIRROR_DRIVER])
-        hook = cpio.file_entry("lib/openssi/hooks/before-root/failover", _PLAY)
-        with members.image.open("ab") as image:
-            image.write(codecs.compress_archive(cpio.pack_cpio([hook], date=0), "zstd"))
+        members = members.with_hook(debian.path, "failover", _PLAY)
         source, _ = (members.start(number) for number in disks)
         source.wait("COPIED", PATIENCE_S)
     available_mib = [int(kib) // 1024 for kib in re.findall(r"MemAvailable: +(\d+) kB", source.text)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -30,6 +31,32 @@ def cut_off(machine: Machine) -> None:
     assert "is old from now on" not in machine.text
 
 
+def replay_journal(disk: Path) -> Path:
+    """Return the filesystem on the ``disk`` of a node that went off before the other one had unmounted it."""
+    filesystem = disk.with_suffix(".ext4")
+    filesystem.write_bytes(disk.read_bytes()[MIB : (1 + SIZE_MIB) * MIB])
+    assert run.run_status(["e2fsck", "-f", "-y", filesystem])[0] <= 1
+    return filesystem
+
+
+def test_a_further_filesystem_with_copies_moves_with_the_root(project: Project, tmp_path: Path) -> None:
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    copies = (*mirrored_disks.COPIES, *mirrored_disks.FURTHER_COPIES)
+    settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30, copies=copies)
+    base, image = package_chroot.machine_base(project.root, project.cache), tmp_path / "further.img"
+    with chroot.Chroot(base) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
+        device = settings.volumes[small_members.FURTHER]
+        content = small_members.make_root(project, session.path, tmp_path, further=image, further_device=device)
+        disks = mirrored_disks.make_mirrored_disks(session, tmp_path, content)
+        further = mirrored_disks.make_mirrored_disks(session, tmp_path, image, mirrored_disks.FURTHER_COPIES)
+        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        last, written = lost_server.lose_the_server(
+            replace(members, further=further), before_end="both copies of the root are equal"
+        )
+    lost_server.check_root(f"{further[last]}?offset={MIB}", written, "/")
+    lost_server.check_root(replay_journal(further[3 - last]), written, "/")
+
+
 @pytest.mark.parametrize("lose", [Machine.kill, cut_off])
 def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is_lost(
     project: Project, root: Path, cache: Path, tmp_path: Path, lose: Callable[[Machine], None]
@@ -44,11 +71,7 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
         members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
         last, written = lost_server.lose_the_server(members, lose, "both copies of the root are equal")
         lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
-        # The other node went off before the root was unmounted: its copy has a journal to replay.
-        other = tmp_path / "other"
-        other.write_bytes(disks[3 - last].read_bytes()[MIB : (1 + SIZE_MIB) * MIB])
-        assert run.run_status(["e2fsck", "-f", "-y", other])[0] <= 1
-        lost_server.check_root(other, written)
+        lost_server.check_root(replay_journal(disks[3 - last]), written)
         if lose is cut_off:
             return
 

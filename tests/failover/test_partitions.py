@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support import disk_array, lost_server, package_chroot
+from support import lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
 from support.member_consoles import find_server, switch_all_off
@@ -18,7 +18,7 @@ from support.member_watch import Watch
 from support.tools import needs
 
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi_build.lab import small_members
+from openssi_build.lab import disk_array, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.project import Project
 from openssi_build.upstream import chroot

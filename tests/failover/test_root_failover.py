@@ -100,7 +100,7 @@ def test_48_jobs_spread_evenly(members: Members) -> None:
 def test_a_listed_program_is_placed_unless_it_is_sent_to_a_node(members: Members) -> None:
     members.needs("levelling")
     members.ok("cd /srv/jobs && echo job >>/cluster/etc/loadlevellist && loadlevel -w 3 off")
-    members.until("grep -c +job /run/openssi-loadlevel/programs", r"^1$", BOOT_S, on=2)
+    members.until("ls /run/openssi-loadlevel | grep -cx +job", r"^1$", BOOT_S, on=2)
     members.until("ls /run/openssi-loadlevel", r"\A\s*socket\s*\Z", BOOT_S, on=3)
     for before, nodes in (("onnode 2", "2"), ("", "123")):
         members.ok(f": >/run/jobs; bash -c 'for job in {{1..9}}; do {before} ./job & done' >>/run/jobs")
@@ -176,7 +176,7 @@ def test_a_node_is_up_again_when_its_agent_was_stopped_and_started(members: Memb
 
 def test_root_failover_is_switched_on(members: Members) -> None:
     members.needs("nodes")
-    members.prepare_failover()
+    members.prepare_failover("/dev/vdb")
     members.switch_failover_on()
     members.reached.add("on")
 

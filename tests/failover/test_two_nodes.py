@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import disk_array, lost_server, package_chroot
+from support import lost_server, package_chroot
 from support.member_consoles import (
     expect_no_reset,
     find_server,
@@ -22,7 +21,7 @@ from support.waiting import PATIENCE_S, eventually
 from openssi.cluster import failover
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
-from openssi_build.lab import mirrored_disks, small_members
+from openssi_build.lab import disk_array, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import DISK, MIB, NODES, SERVES, SmallMembers
@@ -92,7 +91,7 @@ def test_a_reserved_disk_keeps_out_a_server_that_was_paused_and_a_kernel_that_st
     with Lab(tmp_path, tmp_path, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
         members = small_members.make_members(project, debian.path, settings, lab, {1: disk}, disk_array.DRIVERS)
-        with disk_array.run_disk_array(debian.path, replace(members, netdev=f"vde,sock={lab.switch}")) as members:
+        with disk_array.run_disk_array(debian.path, members) as members:
             first = join(members, 1, 2)
             server, other = lab.machines[first], lab.machines[3 - first]
             server.monitor("stop")

@@ -28,15 +28,24 @@ SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
 class Members(Tour):
     """Three machines with a watchdog and a disk of their own each; machines 1 and 2 reach the disk with the root, and one for /home.
 
-    With ``copy``, machine 2 has that disk instead.
+    If ``mirrored``, machine 2 has two other disks instead.
     """
 
-    copy: Path | None = None
+    mirrored: bool = False
+
+    def disk(self, number: int, name: str) -> Path:
+        """Return the image of the disk that machine ``number`` has as shared (for the root) or home."""
+        return self.lab.directory / f"{name}{'-copy' if self.mirrored and number == 2 else ''}.img"
+
+    def insert_empty_disk(self, name: str) -> None:
+        """Give machine 2 a new disk for its copy of the disk ``name``."""
+        assert self.mirrored
+        empty(self.disk(2, name), self.disk(1, name).stat().st_size)
 
     def command(self, number: int, first: str) -> list[str]:
         """Return the qemu command of a machine that starts from ``first``: card, own (its own disk) or shared (the root's disk)."""
         at = {device: ",bootindex=1" if device == first else "" for device in ("card", "own", "shared")}
-        own, shared = (self.lab.directory / f"{name}.img" for name in (f"node{number}", "shared"))
+        own = self.lab.directory / f"node{number}.img"
         argv = [
             *qemu_command(f"node{number}", memory_mib=1024),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
@@ -47,13 +56,10 @@ class Members(Tour):
             f"{at['card'] or ',romfile='}",
         ]  # fmt: skip
         if number != 3:
-            root = self.copy if self.copy and number == 2 else shared
-            argv += ["-drive", f"if=none,id=shared,format=raw,file={root},cache=unsafe,file.locking=off"]
+            for name in ("shared", "home"):
+                file = self.disk(number, name)
+                argv += ["-drive", f"if=none,id={name},format=raw,file={file},cache=unsafe,file.locking=off"]
             argv += ["-device", f"virtio-blk-pci,drive=shared,addr=0xf{at['shared']}"]
-            argv += [
-                "-drive",
-                f"if=none,id=home,format=raw,file={self.lab.directory / 'home.img'},cache=unsafe,file.locking=off",
-            ]
             argv += ["-device", "virtio-blk-pci,drive=home,addr=0x12"]
         if number == 1:
             argv += ["-netdev", "user,id=outside,ipv6=off"]
@@ -90,13 +96,13 @@ class Members(Tour):
         self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
         self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
 
-    def prepare_failover(self) -> None:
-        """Give each node a watchdog and a boot device; nodes 1 and 2 are to serve the root and /home."""
+    def prepare_failover(self, home: str) -> None:
+        """Give each node a watchdog and a boot device; nodes 1 and 2 are to serve the root, and /home from the device ``home``."""
         self.ok("ssi-create --yes --root-failover yes")
         self.ok("echo i6300esb >>/etc/modules; onall modprobe i6300esb")
         for number, reaches in ((1, ""), (2, "--failover"), (3, "")):
             self.give_boot_device(number, reaches)
-        self.ok(f"mkfs.ext4 -q -U {HOME} /dev/vdb")
+        self.ok(f"mkfs.ext4 -q -U {HOME} {home}")
         self.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
 
     def move_root(self, number: int) -> None:
@@ -151,13 +157,14 @@ class Members(Tour):
         first = self.server(NUMBERS)
         second = 3 - first
         self.ok(f"echo {second} >/srv/file && sync /srv/file", on=3)
-        self.ok("touch /home/file && findmnt /home && sync /home/file", on=3)
+        self.ok(f"echo {second} >/home/file && findmnt /home && sync /home/file", on=3)
         self.lab.machines[first].kill()
         assert self.server((second, 3)) == second
         self.until("cluster -v", rf"^{first}: DOWN .* node$", BOOT_S, on=3)
         services = len(SERVICES.split())
         self.until(f"onnode {second} systemctl is-active {SERVICES}", rf"(^active\s+){{{services}}}", BOOT_S, on=3)
         assert str(second) in self.lines("cat /srv/file", on=second)
+        assert str(second) in self.lines("cat /home/file", on=second)
         self.ok("touch /home/file && findmnt /home", on=3)
         return first
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from xml.etree import ElementTree
 
 from openssi.cluster import remote_commands
-from openssi.cluster.failover_settings import CIB, IN_LAYER, LAYER_SETTINGS, MEMBERS
+from openssi.cluster.failover_settings import CIB, IN_LAYER, LAYER_SETTINGS, MEMBERS, OFF_HINT, SETTINGS
 from openssi.core.errors import Error
 from openssi.initrd import codecs, cpio
 
@@ -38,12 +38,14 @@ class EngineView:
     """What an engine knows: each member's address and right to serve the root, by number, and the members that are ``online``.
 
     Two with the same ``fixed`` differ only in what can change while they run. A ``pair`` is two members without a witness.
+    ``volumes`` names the further filesystems with copies.
     """
 
     members: Mapping[int, tuple[str, bool]]
     online: frozenset[int]
     fixed: str
     pair: bool
+    volumes: str = ""
 
 
 def parse_engine_view(text: str) -> EngineView:
@@ -51,7 +53,8 @@ def parse_engine_view(text: str) -> EngineView:
     members = {int(number): (ip, able == "1") for number, ip, able in re.findall(r"(?m)^(\d+) (\S+) ([01])$", text)}
     online = re.findall(r"\d+", " ".join(re.findall(r"(?m)^(?:node\d+ ?)+$", text)))
     values = dict(re.findall(r"(?m)^(\w+)=(.*)$", text))
-    return EngineView(members, frozenset(map(int, online)), values.get("fixed", ""), "watchdog" not in values)
+    fixed, volumes = values.get("fixed", ""), values.get("volumes", "")
+    return EngineView(members, frozenset(map(int, online)), fixed, "watchdog" not in values, volumes)
 
 
 def query_engine_view(number: int) -> EngineView | None:
@@ -72,13 +75,18 @@ def query_engine_view(number: int) -> EngineView | None:
 def find_restart_reason(running: EngineView, target: EngineView) -> str:
     """Return why only a restart of the whole cluster leads from ``running`` to ``target``; an empty text if none is needed.
 
-    Error if members with both views could each take the other for fenced.
+    Error if members with both views could each take the other for fenced, or one volume of DRBD for another.
     """
     if running.pair != target.pair:
         raise Error(
             f"root failover runs {'without' if running.pair else 'with'} a majority: "
             "two members without a witness fence in another way than more do",
             hint=MEMBERS_HINT,
+        )
+    if running.volumes != target.volumes:
+        raise Error(
+            f"/{SETTINGS}: key 'copies': expected the filesystems that DRBD runs with: the root {running.volumes}".strip(),
+            hint=OFF_HINT,
         )
     both = running.members.keys() & target.members.keys()
     if running.fixed != target.fixed or any(running.members[n][0] != target.members[n][0] for n in both):

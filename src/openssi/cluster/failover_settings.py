@@ -29,7 +29,6 @@ LAYER_SETTINGS, CIB = "etc/failover.conf", "etc/failover.cib"  # there, too
 IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a member
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
-SERVED = "/dev/drbd0"  # the copy of the root that is served
 INTERNAL = "internal"  # DRBD's word
 OFF_HINT = "ssi-failover off, and a restart of the cluster, first"
 BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
@@ -41,14 +40,17 @@ _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
 class Copy:
     """A node's copy of the root: the partition ``disk`` has it, ``metadata`` what DRBD notes about it; both PARTUUID=…
 
-    INTERNAL metadata lie at the end of ``disk``.
+    INTERNAL metadata lie at the end of ``disk``. With ``filesystem``, UUID=…, it is a copy of that one, which moves with the root.
     """
 
     node: int
     disk: str
     metadata: str = INTERNAL
+    filesystem: str = ""
 
     def __post_init__(self) -> None:
+        if self.filesystem and not _DEVICE.fullmatch(self.filesystem):
+            raise ValueError(f"key 'filesystem': {self.filesystem!r}: expected UUID=…, as in /etc/fstab")
         for key, partition in zip(("disk", "metadata"), self.partitions, strict=False):
             if not _PARTITION.fullmatch(partition):
                 raise ValueError(f"key '{key}': {partition!r}: expected PARTUUID=… of a partition")
@@ -57,6 +59,12 @@ class Copy:
     def partitions(self) -> list[str]:
         """That of the copy, then that of the metadata if they have one."""
         return [self.disk] if self.metadata == INTERNAL else [self.disk, self.metadata]
+
+    @property
+    def text(self) -> str:
+        """Its table in failover.toml."""
+        text = f'\n[[copies]]  # kept equal by DRBD\nnode = {self.node}\ndisk = "{self.disk}"\nmetadata = "{self.metadata}"\n'
+        return text + (f'filesystem = "{self.filesystem}"\n' if self.filesystem else "")
 
     @property
     def metadata_index(self) -> str:
@@ -68,7 +76,7 @@ class Copy:
 class FailoverSettings:
     """The keys of failover.toml: ``device`` is the root's filesystem, on a disk that every node with the init flag reaches.
 
-    With ``copies``, two of them, each of these nodes has a disk of its own instead, and DRBD keeps them equal.
+    With ``copies``, two of each filesystem, each of these nodes has a disk of its own instead, and DRBD keeps them equal.
     ``witnesses`` are further nodes that vote; ``witness_host`` is the address of a machine outside of the cluster that does, by
     corosync-qnetd(8). A node is given up after ``token_ms`` without a sign of life, and resets itself
     ``watchdog_s`` seconds after it has lost the majority. With ``reserve_disk``, the disk refuses what a lost node writes.
@@ -91,9 +99,19 @@ class FailoverSettings:
             raise ValueError(f"key 'watchdog-s': {self.watchdog_s}: expected 3 to 60")
         if self.witness_host:
             parse_ipv4(self.witness_host)
-        if self.copies and len({copy.node for copy in self.copies}) != 2:
-            raise ValueError("key 'copies': expected two nodes: DRBD mirrors a disk between two")
-        if self.copies and self.reserve_disk:
+        if self.copies:
+            self._check_copies()
+
+    def _check_copies(self) -> None:
+        numbers = sorted({copy.node for copy in self.copies})
+        expected = [(number, filesystem) for number in numbers for filesystem in self.volumes]
+        if len(numbers) != 2 or sorted((copy.node, copy.filesystem) for copy in self.copies) != expected:
+            raise ValueError("key 'copies': expected two nodes, each with the root and the same further filesystems")
+        for number in numbers:
+            partitions = self.partitions_of(number)
+            if twice := [name for name in partitions if partitions.count(name) > 1]:
+                raise ValueError(f"key 'copies': node {number}: {twice[0]} is named twice")
+        if self.reserve_disk:
             raise ValueError("key 'reserve-disk': true: expected false with copies: each node has a disk of its own")
 
     @property
@@ -107,22 +125,25 @@ class FailoverSettings:
             f"token-ms = {self.token_ms}  # without a sign of life: the node is given up\n"
             f"watchdog-s = {self.watchdog_s}  # after it has lost the majority, a node resets itself\n"
             f"reserve-disk = {str(self.reserve_disk).lower()}  # a lost node can't write to the root's disk: see README.hardmounts\n"
-        ) + "".join(
-            f'\n[[copies]]  # of the root, kept equal by DRBD\nnode = {copy.node}\ndisk = "{copy.disk}"\nmetadata = "{copy.metadata}"\n'
-            for copy in self.copies
-        )
+        ) + "".join(copy.text for copy in self.copies)
+
+    @property
+    def volumes(self) -> dict[str, str]:
+        """DRBD's device by the ``filesystem`` of a copy, in their order: that of the root, "", comes first."""
+        filesystems = sorted({"", *(copy.filesystem for copy in self.copies)}) if self.copies else []
+        return {filesystem: f"/dev/drbd{minor}" for minor, filesystem in enumerate(filesystems)}
 
     @property
     def served_device(self) -> str:
         """The device that the serving node mounts."""
-        return SERVED if self.copies else self.device
+        return self.volumes.get("", self.device)
 
     def is_pair(self, members: Sized) -> bool:
         """Return True if two ``members`` have no witness. There is no majority then, so a watchdog fences nobody."""
         return len(members) == 2 and not self.witness_host
 
     def partitions_of(self, number: int) -> list[str]:
-        """Return the names of what node ``number`` needs of the root: the shared filesystem, or the partitions of its copy."""
+        """Return the names of what node ``number`` needs of the root: the shared filesystem, or the partitions of its copies."""
         if not self.copies:
             return [self.device]
         return [partition for copy in self.copies if copy.node == number for partition in copy.partitions]
@@ -186,8 +207,10 @@ def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) 
     words = {"cluster": cluster, "settings": settings, "members": members, "boards": boards, "reserved": reserved}
     words["pair"] = settings.is_pair(members)
     environment = open_templates(templates)
-    mirror = {copy.node: f"{copy.disk} {copy.metadata}" for copy in settings.copies}
-    lines = [f"{node.number} {node.ip} {mirror[node.number]}\n" for node in members if node.number in mirror]
+    mirror: dict[int, list[str]] = {}
+    for copy in sorted(settings.copies, key=lambda copy: copy.filesystem):
+        mirror.setdefault(copy.node, []).extend((copy.disk, copy.metadata))
+    lines = [f"{node.number} {node.ip} {' '.join(mirror[node.number])}\n" for node in members if node.number in mirror]
     return ({"etc/failover.mirror": "".join(lines)} if lines else {}) | {
         "etc/corosync/corosync.conf": environment.get_template("corosync.conf.j2").render(words),
         CIB: environment.get_template("cib.xml.j2").render(words),
@@ -213,6 +236,7 @@ def _format_layer_settings(cluster: Cluster, settings: FailoverSettings, members
         "grace": 2 * lease // 3 + 5,  # an idle client calls after two thirds of its lease
         "watchdog": None if settings.is_pair(members) else settings.watchdog_s,
         "reserved": settings.device if settings.reserve_disk else None,
+        "volumes": ",".join(filter(None, settings.volumes)),  # beside the root's
         "fixed": hashlib.sha256(repr(fixed).encode()).hexdigest(),  # of all that a running engine cannot be told
     }
     return "".join(f"{key}={value}\n" for key, value in values.items() if value)

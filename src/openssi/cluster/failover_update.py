@@ -65,7 +65,7 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )
     moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
-    devices = [entry.device for entry in moved]
+    devices = [entry.device for entry in moved if entry.device not in settings.volumes.values()]
     drivers = failover.list_drivers(members, settings, devices, warn)
     for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
         failover.require_shared_disk(members, filesystem)

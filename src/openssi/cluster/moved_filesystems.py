@@ -6,11 +6,12 @@ ssi-failover checks them and writes LIST, from which the node that serves the ro
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from openssi.cluster import derived_files, fstab, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings
+from openssi.cluster.failover_settings import IN_LAYER, OFF_HINT, FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core.errors import Error
 
@@ -19,21 +20,29 @@ _DISKS = 'lsblk --noheadings --nodeps --output PKNAME "$(findfs "$1")" "$(findfs
 _MOUNTED = 'findmnt --noheadings --output TARGET --source "$1" || true'
 
 
+def read_lines(cluster: Cluster) -> list[FstabEntry]:
+    """Return the lines with ``chard`` as they stand."""
+    text = derived_files.read_text_or_empty(cluster.root / "etc/fstab")
+    return [entry for entry in fstab.parse_fstab(text) if entry.moves]
+
+
 def list_moved(
     cluster: Cluster, members: Sequence[Node], settings: FailoverSettings, *, running: bool = False
 ) -> list[FstabEntry]:
     """Return the lines for filesystems that move with the root; Error names one that the HA layer can't carry out.
 
-    If the engine is ``running``, it mounts them at once.
+    One that has copies comes with DRBD's device. If the engine is ``running``, it mounts them at once.
     """
-    text = derived_files.read_text_or_empty(cluster.root / "etc/fstab")
     able = [node.number for node in members if node.initnode]
-    entries = [entry for entry in fstab.parse_fstab(text) if entry.moves]
+    entries, volumes = read_lines(cluster), settings.volumes
+    if unlisted := volumes.keys() - {"", *(entry.device for entry in entries)}:
+        raise Error(f"/etc/fstab: expected a line with chard for {min(unlisted)}, which has copies", hint=OFF_HINT)
     for entry in entries:
         if fault := _find_fault(cluster, entry, able):
             raise Error(f"/etc/fstab: {entry.point}: {fault}")
-        _check_disk(cluster, entry, able, settings, running=running)
-    return entries
+        if entry.device not in volumes:
+            _check_disk(cluster, entry, able, settings, running=running)
+    return [replace(entry, device=volumes.get(entry.device, entry.device)) for entry in entries]
 
 
 def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str:

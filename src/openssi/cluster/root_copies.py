@@ -1,19 +1,18 @@
-"""The copies of the root on the disks of two nodes: which partitions have them, and how DRBD keeps them equal."""
+"""The copies of the root, and of filesystems that move with it, on the disks of two nodes: which partitions have them, and how DRBD keeps them equal."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 
-from openssi.cluster import remote_commands, root_conversion
+from openssi.cluster import moved_filesystems, remote_commands, root_conversion
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover import has_own_network
 from openssi.cluster.failover_settings import (
     IN_LAYER,
     INTERNAL,
     OFF_HINT,
-    SERVED,
     SETTINGS,
     Copy,
     FailoverSettings,
@@ -30,8 +29,21 @@ _SPLIT_BRAIN = (
 _TIMEOUT_S = 10  # for a node that may still be starting
 
 
+@dataclass(frozen=True)
+class _Volume:
+    """What --copy says of the ``filesystem`` of Copy, which is mounted on ``point``: one or two partitions by node.
+
+    ``mounted_by`` is the first node of its line in /etc/fstab.
+    """
+
+    point: str
+    filesystem: str = ""
+    mounted_by: str = ""
+    places: dict[int, list[str]] = field(default_factory=dict)
+
+
 def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[str]) -> FailoverSettings:
-    """Return ``settings`` with the copies that ``texts`` name as NODE:DISK[:METADATA]; Error when a partition can't have what it is for.
+    """Return ``settings`` with the copies that ``texts`` name as [POINT=]NODE:DISK[:METADATA]; Error when a partition can't have what it is for.
 
     While the cluster runs with root failover, the copy that is served stays, and only the other one can be given another place.
     """
@@ -43,24 +55,51 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
             f"--copy: {SETTINGS} has reserve-disk = true, which is for a disk that both nodes reach",
             hint="set it to false",
         )
-    own_copies = [copy for copy in settings.copies if running and copy.node == first]
-    places: dict[int, list[str]] = {}
+    copies, volumes = list(settings.copies), _parse_volumes(cluster, texts)
+    # Its metadata would not tell that it has been written to without DRBD.
+    if not running and (unnamed := settings.volumes.keys() - {volume.filesystem for volume in volumes}):
+        raise Error(f"--copy: expected them for {min(unnamed) or '/'}, too: all copies are filled again")
+    for volume in volumes:
+        if running and volume.filesystem not in settings.volumes:
+            raise Error(f"--copy: {volume.point} cannot get its first copies while the engine runs", hint=OFF_HINT)
+        if len(volume.places) != 2 - running:
+            raise Error(f"--copy: expected {2 - running} of them for {volume.point}: DRBD mirrors between two nodes")
+        if not running and first not in volume.places:
+            raise Error(f"--copy: expected one for node {first}, which has {volume.point}")
+        if not running and volume.mounted_by not in ("", str(first)):
+            raise Error(
+                f"/etc/fstab: {volume.point}: expected node {first} first: after off, its copy is the one to mount"
+            )
+        copies = [copy for copy in copies if copy.filesystem != volume.filesystem or (running and copy.node == first)]
+        copies += _run_mirror_disks(cluster, settings, volume)
+    try:
+        return replace(settings, copies=tuple(copies))
+    except ValueError as problem:
+        raise Error(f"--copy: {str(problem).partition(': ')[2]}", hint="see README.drbd") from None
+
+
+def _parse_volumes(cluster: Cluster, texts: Sequence[str]) -> list[_Volume]:
+    lines = [entry for entry in moved_filesystems.read_lines(cluster) if entry.device.startswith("UUID=")]
+    volumes = {"/": _Volume("/")}
+    volumes |= {line.point: _Volume(line.point, line.device, (line.nodes or "").split(":")[0]) for line in lines}
     for text in texts:
-        number, partitions = _parse_place(cluster, text)
-        if number in places or (running and number == first):
+        point, number, partitions = _parse_place(cluster, text)
+        if point not in volumes:
+            raise Error(f"--copy {text}: expected a line for {point} with UUID= and chard in /etc/fstab")
+        if number in volumes[point].places or (is_member(cluster.root) and number == cluster.init_node.number):
             raise Error(f"--copy {text}: node {number} has a copy already", hint=OFF_HINT)
-        places[number] = partitions
-    if len(own_copies) + len(places) != 2:
-        raise Error(f"--copy: expected {2 - len(own_copies)} of them: DRBD mirrors a disk between two nodes")
-    if not running and first not in places:
-        raise Error(f"--copy: expected one for node {first}, which has the root")
-    return replace(settings, copies=(*own_copies, *_run_mirror_disks(cluster, places)))
+        volumes[point].places[number] = partitions
+    return [volume for volume in volumes.values() if volume.places]
 
 
-def _parse_place(cluster: Cluster, text: str) -> tuple[int, list[str]]:
-    name, *partitions = text.split(":")
+def _parse_place(cluster: Cluster, text: str) -> tuple[str, int, list[str]]:
+    point, _, place = (text if text.startswith("/") else f"/={text}").partition("=")
+    name, *partitions = place.split(":")
     if len(partitions) not in (1, 2) or not all(partition.startswith("/") for partition in partitions):
         raise Error(f"--copy {text}: expected NODE:DISK[:METADATA]", hint="--copy 2:/dev/sda3")
+    # Internal ones would hide its UUID from a node that starts without root failover.
+    if point != "/" and len(partitions) == 1:
+        raise Error(f"--copy {text}: expected {point}=NODE:DISK:METADATA: only the root can have internal metadata")
     number = cluster.find(name).number
     # Also for a new disk: without root failover the first node starts from it.
     if (
@@ -72,7 +111,7 @@ def _parse_place(cluster: Cluster, text: str) -> tuple[int, list[str]]:
             f"--copy {text}: the root is not converted for internal metadata",
             hint="ssi-failover convert, or --copy NODE:DISK:METADATA",
         )
-    return number, partitions
+    return point, number, partitions
 
 
 def require_metadata(cluster: Cluster, copies: Sequence[Copy]) -> None:
@@ -82,7 +121,7 @@ def require_metadata(cluster: Cluster, copies: Sequence[Copy]) -> None:
             remote_commands.ask_node(
                 copy.node,
                 ["drbdmeta", "--force", "0", "v08", _list_paths(copy)[-1], copy.metadata_index, "get-gi"],
-                hint="it has started without DRBD: ssi-failover on with both --copy again",
+                hint="it has started without DRBD: ssi-failover on with each --copy again",
             )
 
 
@@ -90,31 +129,33 @@ def _list_paths(copy: Copy) -> list[str]:
     return [f"/dev/disk/by-partuuid/{name.partition('=')[2]}" for name in copy.partitions]
 
 
-def prepare_copies(cluster: Cluster, copies: Sequence[Copy]) -> None:
-    """Note that the copy of the init node is complete and the other one empty: DRBD fills it when both nodes have started.
+def prepare_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[str]) -> None:
+    """Note that the copies in ``texts`` of find_copies() are complete on the init node, else empty: DRBD fills them when both have started.
 
-    The one that DRBD serves already is left alone, and waits for the other one again if it has refused that.
+    Those that DRBD serves already wait for the other node again, if they have refused it.
     """
-    served = cluster.init_node.number if is_member(cluster.root) else None
-    _run_mirror_disks(cluster, {copy.node: _list_paths(copy) for copy in copies if copy.node != served}, "make")
-    if served:
-        _ask(served, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(served)])
+    for volume in _parse_volumes(cluster, texts):
+        _run_mirror_disks(cluster, settings, volume, "make")
+    if is_member(cluster.root):
+        server = cluster.init_node.number
+        _ask(server, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(server)])
 
 
-def _run_mirror_disks(cluster: Cluster, places: Mapping[int, Sequence[str]], *more: str) -> list[Copy]:
-    """Return the copies on the one or two partitions of each node in ``places``, after the checks that its program makes.
+def _run_mirror_disks(cluster: Cluster, settings: FailoverSettings, volume: _Volume, *more: str) -> list[Copy]:
+    """Return the copies of ``volume``, after the checks that the program makes on each node.
 
     With "make" as ``more``, it writes their metadata.
     """
     first = cluster.init_node.number
-    device, *metadata = places.get(first, [SERVED])
-    internal = first in places and not metadata
+    device, *metadata = volume.places.get(first) or [settings.volumes[volume.filesystem]]
+    internal = first in volume.places and not metadata
     size = _ask(first, [root_conversion.ROOM, "bytes", device] if internal else ["blockdev", "--getsize64", device])[-1]
     copies = []
-    for number, partitions in places.items():
-        kind = "full" if number == first else "empty"
-        names = _ask(number, [_PROGRAM, kind, *[*partitions, INTERNAL][:2], size, *more])
-        copies.append(Copy(number, *names[-len(partitions) :]))  # ssh may warn before them
+    for number, partitions in volume.places.items():
+        content = volume.point if number == first else "empty"
+        lines = _ask(number, [_PROGRAM, content, *[*partitions, INTERNAL][:2], size, *more])
+        names = [*lines[-len(partitions) :], INTERNAL]  # ssh may warn before them
+        copies.append(Copy(number, names[0], names[1], volume.filesystem))
     return copies
 
 
@@ -136,14 +177,13 @@ def query_other_copy(server: int, others: Sequence[int] = ()) -> str:
 
 def parse_other_copy(report: str) -> str:
     """Return the words of query_other_copy() for the ``report`` in /proc/drbd of the node that serves the root."""
-    copy = re.search(r"^ *0: cs:(\w+) ro:\S+ ds:(\w+)/(\w+)", report, re.MULTILINE)
-    if not copy:
-        return "unknown"
-    connection, _, other = copy.groups()
-    if other == "UpToDate":
-        return ""
+    volumes = re.findall(r"^ *\d+: cs:(\w+) ro:\S+ ds:\w+/(\w+)", report, re.MULTILINE)
+    behind = [(connection, other) for connection, other in volumes if other != "UpToDate"]
+    if not behind:
+        return "" if volumes else "unknown"
     if _REFUSED in report:
         return _SPLIT_BRAIN
-    if progress := re.search(r"sync'ed:\s*([\d.]+)%", report):
-        return f"{progress[1]} % are copied"
+    if progress := re.findall(r"sync'ed:\s*([\d.]+)%", report):
+        return f"{min(progress, key=float)} % are copied"
+    connection, other = behind[0]
     return f"old, and not connected ({connection})" if connection != "Connected" else f"incomplete ({other})"

@@ -52,10 +52,11 @@ def _parser() -> Parser:
     )
     parser.add_argument(
         "--copy",
-        metavar="NODE:DISK[:METADATA]",
+        metavar="[POINT=]NODE:DISK[:METADATA]",
         action="append",
         default=[],
-        help="with on, twice: two nodes have the root on disks of their own, and DRBD keeps them equal; later once: another disk",
+        help="with on, twice: two nodes have the root, or the filesystem on POINT, on disks of their own, "
+        "and DRBD keeps them equal; later once: another disk",
     )
     parser.add_argument(
         "--i-have-switched-it-off",
@@ -190,7 +191,7 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     members = failover_engine.parse_engine_report(report)
     serving = [member.number for member in members if member.serves]
     ready_nodes = [member.number for member in members if member.online and not member.serves]
-    others = [copy.node for copy in settings.copies if copy.node in ready_nodes]
+    others = [number for number in ready_nodes if settings.partitions_of(number)]
     other = root_copies.query_other_copy(serving[0], others) if settings.copies and serving else ""
     if as_json:
         print(json.dumps({"on": True, "members": [vars(member) for member in members], "other-copy": other or None}))
@@ -252,7 +253,7 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.N
         print(update.line)
         return
     if options.copy:
-        root_copies.prepare_copies(cluster, settings.copies)
+        root_copies.prepare_copies(cluster, settings, options.copy)
     failover_update.apply_failover_update(update, print, print_warning)
 
 

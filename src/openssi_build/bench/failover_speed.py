@@ -14,7 +14,7 @@ from openssi.cluster import failover
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.bench.measure import BenchRow, print_rows
-from openssi_build.lab import disk_image, mirrored_disks, small_members
+from openssi_build.lab import disk_array, disk_image, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import SERVES, SmallMembers
@@ -37,6 +37,7 @@ class _Profile:
     token_ms: int = 3000
     watchdog_s: int = 5
     board: bool = False
+    reserve_disk: bool = False
     copies: tuple[Copy, ...] = ()
 
 
@@ -44,6 +45,7 @@ PROFILES = (
     _Profile("power cut", 20),
     _Profile("power cut, token-ms = 1000, watchdog-s = 3", 12, 1000, 3),
     _Profile("power cut, a management board", 8, board=True),
+    _Profile("power cut, a reserved disk", 8, reserve_disk=True),
     _Profile("power cut, copies of the root", 23, copies=mirrored_disks.COPIES),
 )
 
@@ -52,7 +54,7 @@ def bench_failover(project: Project) -> bool:
     """Measure each profile in three machines, print the table, and return whether all bars are met."""
     rows = []
     packages = disk_image.debian_dependencies(project.root / "debian/control", ["openssi-failover"])
-    with Chroot(project.chroot_base([*sorted(packages), "busybox-static"])) as debian:
+    with Chroot(project.chroot_base([*sorted(packages), "busybox-static", "open-iscsi", "sg3-utils"])) as debian:
         for profile in PROFILES:
             with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name, ExitStack() as stack:
                 rows += _measure(project, debian, profile, Path(name), stack)
@@ -64,10 +66,15 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     """Return the rows of ``profile``: the power cut, and with the first one a move and what the layer needs."""
     lab = stack.enter_context(Lab(directory, directory, nice=-10))
     settings = FailoverSettings(
-        f"UUID={small_members.DISK}", (3,), profile.token_ms, profile.watchdog_s, copies=profile.copies
+        f"UUID={small_members.DISK}",
+        (3,),
+        profile.token_ms,
+        profile.watchdog_s,
+        reserve_disk=profile.reserve_disk,
+        copies=profile.copies,
     )
     disk = small_members.make_root(project, debian.path, directory, pause_s=_EVERY_S)
-    disks, drivers = {1: disk, 2: disk}, []
+    disks, drivers = {1: disk, 2: disk}, [*disk_array.DRIVERS] if profile.reserve_disk else []
     if profile.copies:
         disks = mirrored_disks.make_mirrored_disks(debian, directory, disk)
         drivers = [failover.MIRROR_DRIVER]
@@ -75,6 +82,8 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     if profile.board:
         boards = stack.enter_context(PowerSwitch(lab.machines)).install(directory / "root", disks)
     members = small_members.make_members(project, debian.path, settings, lab, disks, drivers, boards)
+    if profile.reserve_disk:
+        members = stack.enter_context(disk_array.run_disk_array(debian.path, members))
     server = _start(members)
     rows = []
     if profile is PROFILES[0]:
@@ -99,9 +108,9 @@ def _start(members: SmallMembers) -> int:
     machines = [members.start(number) for number in members.numbers]
     for machine in machines:
         machine.wait(r"WRITTEN \d-50\.", _LIMIT_S)
-    server = next(number for number in members.disks if SERVES in members.lab.machines[number].text)
+    server = next(number for number in members.numbers if SERVES in members.lab.machines[number].text)
     equal, machine = "both copies of the root are equal", members.lab.machines[server]
-    if members.disks[1] != members.disks[2] and equal not in machine.text:  # it may have come before the files
+    if len(set(members.disks.values())) > 1 and equal not in machine.text:  # it may have come before the files
         machine.wait(equal, _LIMIT_S)
     return server
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from openssi.cluster import (
@@ -28,7 +28,7 @@ from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings
 
 DISK = "0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"  # the root's filesystem
-_FURTHER = "UUID=5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"  # one that moves with the root
+FURTHER = "UUID=5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"  # one that moves with the root
 MIB = 2**20
 SIZE_MIB = 64  # of that
 NODES = [Node(number, f"10.10.0.{number}", machine_mac(number), initnode=number < 3) for number in (1, 2, 3)]
@@ -84,10 +84,12 @@ def make_root(
     nodes: Sequence[Node] = NODES,
     further: Path | None = None,
     pause_s: float = 1,
+    further_device: str = FURTHER,
 ) -> Path:
     """Return the image of the root's filesystem: busybox of ``debian``, and what the boot image and the layer read. Its tree is ``root`` beside it.
 
     Each node writes a file every ``pause_s`` seconds, to ``further``, an image of a filesystem that moves with the root, if there is one.
+    The server mounts that as ``further_device``.
     """
     top = directory / "root"
     for name in ("bin", "lib", "dev", "proc", "run", "sys", "written", "cluster/self", "cluster/etc", "etc/exports.d"):
@@ -116,9 +118,9 @@ def make_root(
     points = ["/written"] if further else []
     (top / derived_files.EXPORTS).write_text(derived_files.exports_text(configuration.load_cluster(top), points))
     if further:
-        line = FstabEntry(_FURTHER, "/written", "ext4", ("nodev", "chard", "x-ssi.node=1:2"))
+        line = FstabEntry(further_device, "/written", "ext4", ("nodev", "chard", "x-ssi.node=1:2"))
         (top / moved_filesystems.LIST).write_text(moved_filesystems.format_list([line]))
-        run.run(["mke2fs", "-q", "-t", "ext4", "-U", _FURTHER.removeprefix("UUID="), further, "16M"])
+        run.run(["mke2fs", "-q", "-t", "ext4", "-U", FURTHER.removeprefix("UUID="), further, "16M"])
     image = directory / "root.img"
     run.run(["mke2fs", "-q", "-t", "ext4", "-U", DISK, "-d", top, image, f"{SIZE_MIB}M"])
     return image
@@ -126,7 +128,7 @@ def make_root(
 
 @dataclass(frozen=True)
 class SmallMembers:
-    """The machines of ``lab``: they boot ``image``, and those in ``disks`` have one with the root, by number, and the ``further`` one.
+    """The machines of ``lab``: they boot ``image``, and those in ``disks`` have one with the root, by number, and a ``further`` one.
 
     ``outside``: each has a second card, by which it reaches the host at 10.0.2.2. ``netdev``: another interconnect than the
     lab's switch, as qemu's option has it.
@@ -138,7 +140,7 @@ class SmallMembers:
     disks: Mapping[int, Path]
     numbers: Sequence[int]
     outside: bool
-    further: Path | None = None
+    further: Mapping[int, Path] = field(default_factory=dict)
     netdev: str = ""
 
     def start(self, number: int, word: str = "") -> Machine:
@@ -153,15 +155,24 @@ class SmallMembers:
             "-netdev", (self.netdev or f"vde,sock={self.lab.switch}") + ",id=inside",
             "-device", f"virtio-net-pci,netdev=inside,mac={mac},romfile=",
         ]  # fmt: skip
-        if disk := self.disks.get(number):
-            argv += ["-drive", f"if=none,id=disk,format=raw,file={disk},cache=unsafe,file.locking=off"]
-            argv += ["-device", "virtio-blk-pci,drive=disk"]
-        if disk and self.further:
-            argv += ["-drive", f"if=none,id=further,format=raw,file={self.further},cache=unsafe,file.locking=off"]
-            argv += ["-device", "virtio-blk-pci,drive=further"]
+        for name, disks in (("disk", self.disks), ("further", self.further)):
+            if number in disks:
+                argv += ["-drive", f"if=none,id={name},format=raw,file={disks[number]},cache=unsafe,file.locking=off"]
+                argv += ["-device", f"virtio-blk-pci,drive={name}"]
         if self.outside:
             argv += ["-netdev", "user,id=outside,ipv6=off", "-device", "virtio-net-pci,netdev=outside,romfile="]
         return self.lab.start(number, argv)
+
+    def with_hook(self, debian: Path, name: str, text: str, programs: Sequence[str] = ()) -> SmallMembers:
+        """Return these machines with the hook ``name`` before the root, and further ``programs`` of ``debian``.
+
+        Hooks run in the order of their names; the one that starts the engine is failover.
+        """
+        directory = self.lab.directory / f"hook-{name}"
+        files.write_file(directory / "programs", "\n".join(["/usr/bin/flock", *programs]))  # ldd needs one
+        archive = failover_layer.pack_layer(debian, {f"lib/openssi/hooks/before-root/{name}": text}, directory)
+        files.write_file(directory / "initrd.img", self.image.read_bytes() + archive)
+        return replace(self, image=directory / "initrd.img")
 
 
 def make_members(

@@ -10,9 +10,11 @@ from support.tools import ROOT
 
 from openssi.cluster import (
     configuration,
+    engine_members,
     failover,
     failover_settings,
     failover_update,
+    moved_filesystems,
     nodes,
     remote_commands,
     root_conversion,
@@ -27,11 +29,14 @@ from openssi.core.errors import Error
 
 SHARED = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
 BOTH = ("1:/dev/sda1:/dev/sda2", "earth:/dev/sdb1:/dev/sdb2")
+FURTHER = ("/srv=1:/dev/sdd1:/dev/sdd2", "/srv=2:/dev/sde1:/dev/sde2")
 
 
 @pytest.fixture
 def cluster(failover_cluster: Cluster) -> Cluster:
-    """Nodes 1 and 2 may serve the root, node 3 votes."""
+    """Nodes 1 and 2 may serve the root, node 3 votes; /srv moves with the root."""
+    (failover_cluster.root / "srv").mkdir(exist_ok=True)
+    (failover_cluster.root / "etc/fstab").write_text("UUID=d /srv ext4 chard,x-ssi.node=1:2 0 2\n")
     return failover_cluster
 
 
@@ -50,7 +55,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
                 text = ""
             case ["blockdev", *_]:
                 text = "4096"
-            case [_, kind, disk, metadata, size, *_] if kind in ("full", "empty"):
+            case [_, kind, disk, metadata, size, *_] if kind in ("/", "/srv", "empty"):
                 assert size == ("4000" if metadata == "internal" else "4096")
                 text = "\n".join(f"PARTUUID={ord(name[7]):x}-0{name[-1]}" for name in (disk, metadata) if "/" in name)
             case _:
@@ -65,13 +70,13 @@ def test_the_init_node_has_the_full_copy_and_the_other_one_is_empty(cluster: Clu
     settings = root_copies.find_copies(cluster, SHARED, BOTH)
     assert settings.copies == (Copy(1, "PARTUUID=61-01", "PARTUUID=61-02"), Copy(2, "PARTUUID=62-01", "PARTUUID=62-02"))
     assert [line for line in asked if "mirror-disks" in line] == [
-        "1 /usr/lib/openssi/mirror-disks full /dev/sda1 /dev/sda2 4096",
+        "1 /usr/lib/openssi/mirror-disks / /dev/sda1 /dev/sda2 4096",
         "2 /usr/lib/openssi/mirror-disks empty /dev/sdb1 /dev/sdb2 4096",
     ]
     (cluster.root / failover_settings.SETTINGS).write_text(settings.text)
     assert failover_settings.read_failover_settings(cluster.root) == settings
     asked.clear()
-    root_copies.prepare_copies(cluster, settings.copies)
+    root_copies.prepare_copies(cluster, settings, BOTH)
     assert [line.split()[0] for line in asked if line.endswith(" make")] == ["1", "2"]
 
 
@@ -91,7 +96,7 @@ def test_the_engine_is_not_switched_on_for_a_copy_that_has_lost_its_metadata(
     update = failover_update.FailoverUpdate(
         cluster, root_copies.find_copies(cluster, SHARED, BOTH), [], [], [], None, ""
     )
-    with pytest.raises(Error, match="both --copy again"):
+    with pytest.raises(Error, match="each --copy again"):
         failover_update.apply_failover_update(update, print, print)
     assert asked[-1] == "1 drbdmeta --force 0 v08 /dev/disk/by-partuuid/61-02 flex-external get-gi"
 
@@ -105,7 +110,7 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
     changed = root_copies.find_copies(cluster, settings, ["2:/dev/sdc1:/dev/sdc2"])
     assert changed.copies == (settings.copies[0], Copy(2, "PARTUUID=63-01", "PARTUUID=63-02"))
     asked.clear()
-    root_copies.prepare_copies(cluster, changed.copies)
+    root_copies.prepare_copies(cluster, changed, ["2:/dev/sdc1:/dev/sdc2"])
     assert {line.split()[0] for line in asked if "mirror-disks" in line} == {"2"}
     # After a split brain the served copy waits for no other one.
     assert asked[-1] == "1 /usr/lib/openssi/in-layer /lib/failover/mirror reconnect 1"
@@ -113,6 +118,62 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
         root_copies.find_copies(cluster, settings, ["1:/dev/sdc1:/dev/sdc2"])
     with pytest.raises(Error, match="on a shared disk"):
         root_copies.find_copies(cluster, SHARED, BOTH)
+
+
+def test_a_further_filesystem_is_a_further_volume_and_is_mounted_by_that(cluster: Cluster, asked: list[str]) -> None:
+    settings = root_copies.find_copies(cluster, SHARED, [*FURTHER, *BOTH])
+    assert "1 /usr/lib/openssi/mirror-disks /srv /dev/sdd1 /dev/sdd2 4096" in asked
+    (cluster.root / failover_settings.SETTINGS).write_text(settings.text)
+    assert failover_settings.read_failover_settings(cluster.root) == settings
+    assert [entry.device for entry in moved_filesystems.list_moved(cluster, cluster.nodes, settings)] == ["/dev/drbd1"]
+    (cluster.root / "etc/fstab").write_text("")
+    with pytest.raises(Error, match="expected a line with chard for UUID=d"):
+        moved_filesystems.list_moved(cluster, cluster.nodes, settings)
+
+
+@pytest.mark.usefixtures("asked")
+def test_no_copy_is_kept_from_before_or_left_to_the_second_node(cluster: Cluster) -> None:
+    settings = root_copies.find_copies(cluster, SHARED, [*BOTH, *FURTHER])
+    with pytest.raises(Error, match="expected them for UUID=d, too"):
+        root_copies.find_copies(cluster, settings, BOTH)
+    (cluster.root / "etc/fstab").write_text("UUID=d /srv ext4 chard,x-ssi.node=2:1 0 2\n")
+    with pytest.raises(Error, match="/srv: expected node 1 first"):
+        root_copies.find_copies(cluster, SHARED, [*BOTH, *FURTHER])
+
+
+@pytest.mark.usefixtures("asked")
+def test_the_volumes_of_a_running_engine_are_not_numbered_again(cluster: Cluster) -> None:
+    def view(texts: Sequence[str]) -> engine_members.EngineView:
+        settings = root_copies.find_copies(cluster, SHARED, texts)
+        layer = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")
+        return engine_members.parse_engine_view(layer[failover_settings.LAYER_SETTINGS])
+
+    running = view([*BOTH, *FURTHER])
+    assert engine_members.find_restart_reason(running, running) == ""
+    with pytest.raises(Error, match="expected the filesystems that DRBD runs with: the root UUID=d"):
+        engine_members.find_restart_reason(running, view(BOTH))
+
+
+def test_a_running_cluster_fills_only_the_copy_that_is_named_and_keeps_the_order_of_the_volumes(
+    cluster: Cluster, asked: list[str]
+) -> None:
+    without = root_copies.find_copies(cluster, SHARED, BOTH)
+    settings = root_copies.find_copies(cluster, without, [*BOTH, *FURTHER])
+    (cluster.root / "run/ssi").mkdir(parents=True, exist_ok=True)
+    (cluster.root / "run/ssi/failover").touch()
+    for point, disk, device in (("/srv", "/dev/sdf", "/dev/drbd1"), ("/", "/dev/sdg", "/dev/drbd0")):
+        texts = [f"{point}=2:{disk}1:{disk}2"]
+        settings = root_copies.find_copies(cluster, settings, texts)
+        asked.clear()
+        root_copies.prepare_copies(cluster, settings, texts)
+        assert asked[:-1] == [
+            f"1 blockdev --getsize64 {device}",
+            f"2 /usr/lib/openssi/mirror-disks empty {disk}1 {disk}2 4096 make",
+        ]
+    lines = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")["etc/failover.mirror"]
+    assert lines.replace("PARTUUID=", "") == "1 10.0.0.1 61-01 61-02 64-01 64-02\n2 10.0.0.2 67-01 67-02 66-01 66-02\n"
+    with pytest.raises(Error, match="/srv cannot get its first copies while"):
+        root_copies.find_copies(cluster, without, FURTHER[1:])
 
 
 @pytest.mark.parametrize(
@@ -125,6 +186,12 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
         ([BOTH[0]], "expected 2 of them"),
         ([BOTH[0], BOTH[0]], "node 1 has a copy already"),
         (["venus:/dev/sda1:/dev/sda2", BOTH[0]], "venus"),
+        (FURTHER, "^--copy: expected two nodes, each with the root"),
+        ([*BOTH, FURTHER[0]], "expected 2 of them for /srv"),
+        ([*BOTH, FURTHER[0], "/srv=3:/dev/sde1:/dev/sde2"], "expected two nodes"),
+        ([*BOTH, FURTHER[0], "/srv=2:/dev/sde1"], "only the root can have internal metadata"),
+        ([*BOTH, FURTHER[0], "/srv=2:/dev/sde1:/dev/sdb2"], "node 2: PARTUUID=62-02 is named twice"),
+        (["/home=1:/dev/sde1:/dev/sde2"], "expected a line for /home"),
     ],
 )
 @pytest.mark.usefixtures("asked")
@@ -171,6 +238,11 @@ def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: 
             "old, and not connected (WFConnection)",
         ),
         (" 0: cs:Connected ro:Primary/Secondary ds:UpToDate/Diskless C r-----", "incomplete (Diskless)"),
+        (
+            " 0: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----\n"
+            " 1: cs:Connected ro:Primary/Secondary ds:UpToDate/Diskless C r-----",
+            "incomplete (Diskless)",
+        ),
         ("", "unknown"),
     ],
 )
@@ -200,14 +272,42 @@ def test_a_split_brain_is_named_with_the_loss_and_the_remedy(
     assert [part in words for part in ("split brain", "are lost", "ssi-failover on --copy")] == [split] * 3
 
 
+def run_mirror(directory: Path, report: str, *words: str) -> tuple[int, str]:
+    """Return the exit status of the layer's program and its calls of drbdsetup, if /proc/drbd has ``report``."""
+    (directory / "failover.mirror").write_text("1 10.0.0.1 a b\n2 10.0.0.2 c d\n")
+    (directory / "drbd").write_text(report)
+    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
+    for name in ("/dev/", "/etc/", "/proc/", "/run/ssi/"):
+        script = script.replace(name, "./")
+    status, printed, _ = run.run_status(["sh", "-c", f"sleep() {{ :; }}\n{script}", "mirror", *words], cwd=directory)
+    return status, printed.decode()
+
+
+@pytest.mark.parametrize(
+    ("states", "alone", "calls"),
+    [
+        ("UpToDate UpToDate", False, "primary 0\nprimary 1\n"),
+        ("UpToDate Outdated", False, ""),
+        ("Consistent Outdated", True, "primary 0 --force\nprimary 1 --force\n"),
+        ("UpToDate Inconsistent", True, ""),
+        ("Inconsistent", True, ""),
+        ("", False, ""),
+    ],
+)
+def test_all_volumes_are_served_or_none_and_never_an_incomplete_one(
+    states: str, alone: bool, calls: str, tmp_path: Path
+) -> None:
+    if alone:
+        (tmp_path / "alone").touch()
+    line = " {}: cs:WFConnection ro:Secondary/Unknown ds:{}/DUnknown C r-----\n    ns:0 nr:0\n"
+    report = "".join(line.format(*volume) for volume in enumerate(states.split()))
+    assert run_mirror(tmp_path, report, "promote") == (0 if calls else 1, calls)
+
+
 @pytest.mark.parametrize(("state", "calls"), [("StandAlone", 1), ("WFConnection", 0), ("Connected", 0)])
 def test_the_served_copy_is_connected_again_only_if_it_has_given_up(state: str, calls: int, tmp_path: Path) -> None:
-    (tmp_path / "failover.mirror").write_text("1 10.0.0.1 a b\n2 10.0.0.2 c d\n")
-    (tmp_path / "drbd").write_text(f" 0: cs:{state} ro:Primary/Unknown\n")
-    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
-    for directory in ("/etc/", "/proc/"):
-        script = script.replace(directory, f"{tmp_path}/")
-    printed = run.output(["sh", "-c", script, "mirror", "reconnect", "1"], timeout=60).decode()
+    status, printed = run_mirror(tmp_path, f" 0: cs:{state} ro:Primary/Unknown\n", "reconnect", "1")
+    assert status == 0
     assert printed.count("connect root ipv4:10.0.0.1:7788 ipv4:10.0.0.2:7788 ") == len(printed.splitlines()) == calls
 
 

@@ -7,10 +7,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.initrd import failover_layer
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SmallMembers
-from support.waiting import PATIENCE_S
+from openssi_build.lab.walk import BOOT_S
 
 DRIVERS = ("target_core_iblock", "iscsi_target_mod", "iscsi_tcp", "crc32c_generic", "sd_mod")
 _NUMBER = 9  # of the machine
@@ -41,14 +40,12 @@ esac
 
 @contextmanager
 def run_disk_array(debian: Path, members: SmallMembers) -> Iterator[SmallMembers]:
-    """Yield ``members``, whose image has DRIVERS, with their disk in a machine on their ``netdev``."""
+    """Yield ``members``, whose image has DRIVERS, with their disk in a machine on their interconnect."""
     directory = members.lab.directory / "array"
     directory.mkdir()
-    (directory / "programs").write_text("/usr/sbin/iscsistart\n")
-    archive = failover_layer.pack_layer(debian, {"lib/openssi/hooks/before-root/array": _HOOK}, directory)
-    image = directory / "initrd.img"
-    image.write_bytes(members.image.read_bytes() + archive)
+    netdev = members.netdev or f"vde,sock={members.lab.switch}"
+    members = members.with_hook(debian, "array", _HOOK, ["/usr/sbin/iscsistart"])
     with Lab(directory, directory, nice=-10) as lab:
-        array = replace(members, lab=lab, image=image, disks={_NUMBER: members.disks[1]})
-        array.start(_NUMBER).wait("the disk is served", PATIENCE_S)
-        yield replace(members, image=image, disks={})
+        array = replace(members, lab=lab, netdev=netdev, disks={_NUMBER: members.disks[1]})
+        array.start(_NUMBER).wait("the disk is served", BOOT_S)
+        yield replace(members, disks={})
