@@ -195,6 +195,7 @@ def test_2_6_4_the_first_node_has_the_cvip_that_was_answered(walk: Tour) -> None
     walk.needs("2.7")
     walk.until(f"ip -4 address show dev {machines.CARD}", re.escape(f"{CVIP}/"), BOOT_S)
     assert f"CVIP {CVIP}: node 1 distributes" in walk.ok("cluster --cvip")
+    assert CVIP in walk.ok("getent hosts $(clustername)")
     # Its daemon takes a tenth of each emulated machine.
     walk.ok("sed -i /^cvip/d /cluster/etc/cluster.toml && systemctl restart openssi-cvip")
 

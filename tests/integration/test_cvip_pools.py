@@ -165,7 +165,7 @@ until ip -n node2 address show dev lo | grep -q $cvip/32; do sleep 0.1; done
 on 1 sh -c 'echo 1 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv4/conf/eth1/proxy_arp'
 ip -n node1 route add $cvip via 10.0.0.2
 [ "$(printf 'GET /number HTTP/1.0\r\n\r\n' | on 9 busybox nc $cvip 80 | tail -n 1)" = 2 ]
-! ip -n node3 address show | grep $cvip
+! ip -n node3 address show | grep $cvip || exit 1
 # a cable outside that is out: the node's answers would not come
 on 1 busybox httpd -f -p 80 &
 http '"1": 1, "2": 1'

@@ -17,8 +17,9 @@ def original_lines(root: Path, cvip: str | None) -> list[str]:
         text = (root / FILE).read_text(errors="replace")
     except FileNotFoundError:
         return []
-    return [
-        f'/{FILE}: {address} is not served: put cvip = "{address}" into /{SETTINGS}, or remove the file (README.CVIP)'
-        for address in _ADDRESS.findall(text)
-        if address != cvip
-    ]
+    lines = []
+    for address in _ADDRESS.findall(text):
+        remedy = f"the cluster has one CVIP, {cvip}:" if cvip else f'put cvip = "{address}" into /{SETTINGS}, or'
+        if address != cvip:
+            lines.append(f"/{FILE}: {address} is not served: {remedy} remove the file (README.CVIP)")
+    return lines

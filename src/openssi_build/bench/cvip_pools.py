@@ -23,7 +23,7 @@ from openssi.core.listening_sockets import Port
 from openssi.cvip import cvip_state, port_weights, virtual_server
 
 _CVIP = "10.0.0.100"
-_STEADY, _CHANGED = Port("tcp", 81), Port("tcp", 82)
+_STEADY, _CHANGED, _DATAGRAMS = Port("tcp", 81), Port("tcp", 82), Port("udp", 82)
 _SHARED, _DIRECTOR = Path("/nodes/shared"), Path("/nodes/1")
 _PATIENCE_S = 60.0
 
@@ -75,6 +75,9 @@ def measure_pools(times: int) -> dict[str, float]:
             server.bind(("", _CHANGED.number))
             measure("listen() to in the pool", server.listen, _CHANGED, {2})
             measure("close() to out of the pool", server.close, _CHANGED, set())
+        with socket.socket(type=socket.SOCK_DGRAM) as server:
+            measure("UDP: bind() to in the pool", partial(server.bind, ("", _DATAGRAMS.number)), _DATAGRAMS, {2})
+            measure("UDP: close() to out of the pool", server.close, _DATAGRAMS, set())
         measure("death to no new connections", partial(_set_link, "down"), _STEADY, {1, 2})
         _bring_back()
         measure(

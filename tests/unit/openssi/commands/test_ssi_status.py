@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from openssi.cluster.cluster_view import ClusterView, observe_cluster
 from openssi.cluster.load_figures import Load
 from openssi.cluster.membership import DOWN
 from openssi.commands import ssi_status
+from openssi.core.listening_sockets import Port
 from openssi.core.network_links import NetworkLink, parse_links
 from openssi.cvip import cvip_state, port_weights
 
@@ -33,6 +35,24 @@ def test_a_cvip_that_nobody_can_reach_is_a_problem(cluster_tree: Path, monkeypat
     [line] = [line for line in _lines(view) if "CVIP" in line]
     assert line.startswith(f"the CVIP {CVIP} keeps its last settings: ")
     assert "cvip.toml" in line
+
+
+def test_the_director_and_the_pools_are_shown_and_a_second_address_of_the_old_settings_is_explained(
+    cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("OPENSSI_ROOT", str(cluster_tree))
+    with (cluster_tree / configuration.SETTINGS).open("a") as settings:
+        settings.write(f'cvip = "{CVIP}"\n')
+    state = cvip_state.CvipState(CVIP, 2, {Port("tcp", 80): {1: 1, 2: 0}})
+    (cluster_tree / cvip_state.FILE).write_text(cvip_state.format_state(state))
+    (cluster_tree / "etc/cvip.conf").write_text(f"<ip_addr>{CVIP}</ip_addr><ip_addr>192.0.2.101</ip_addr>")
+    ssi_status.main([])
+    screen = capsys.readouterr().out
+    assert f"CVIP {CVIP}: node 2 distributes\n  tcp/80     node 1, 2 (drained)\n" in screen
+    assert f"/etc/cvip.conf: 192.0.2.101 is not served: the cluster has one CVIP, {CVIP}: remove" in screen
+    ssi_status.main(["--json"])
+    services = [{"protocol": "tcp", "port": 80, "nodes": {"1": 1, "2": 0}}]
+    assert json.loads(capsys.readouterr().out)["cvip"] == {"address": CVIP, "director": 2, "services": services}
 
 
 def test_a_node_that_is_down_or_short_of_memory_comes_with_a_remedy(cluster_tree: Path) -> None:
