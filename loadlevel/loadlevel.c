@@ -6,6 +6,7 @@
  * so there is no malloc(), no stream, and no write but to the stack, and little of that. In a child of fork() each function of the
  * C library costs page faults: a program that stays gets by without any. See README.loadlevel. */
 #define _GNU_SOURCE
+#include <alloca.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -27,7 +28,6 @@
 #include <unistd.h>
 
 #define DIRECTORY "/run/openssi-loadlevel/"
-#define PROGRAMS DIRECTORY "programs"
 #define SOCKET DIRECTORY "socket"
 #define TOKENS 0x5353494c /* the key of a message queue: see stay_tokens.py */
 #define ONNODE "/usr/bin/onnode"
@@ -82,34 +82,48 @@ static const char *find_variable(list env, const char *name) {
     return value;
 }
 
-/* True if ``word`` names ``directory`` or a file below it: /tmp, /tmp/x, -I/tmp/x, --file=/tmp/x, @/dev/fd/3. */
-static int names_directory(const char *word, const char *directory) {
-    for (const char *at = word, *rest; *at; at++) {
-        if (*at != '/' || !(rest = after(at, directory)) || equal(at, "/dev/null")) continue;
-        int starts = at == word || at[-1] == '=' || at[-1] == '@' || at[-1] == ',' || at[-1] == ':' || (*word == '-' && at == word + 2);
-        if (starts && (!*rest || *rest == '/' || *rest == ',' || *rest == ':')) return 1;
-    }
+/* Return the first absolute path in ``word`` from ``at`` on, or null: /tmp/x, -I/tmp/x, --file=/tmp/x, @/dev/fd/3, -Wl,/a,/b. */
+static const char *find_path(const char *word, const char *at) {
+    for (; *at; at++)
+        if (*at == '/' && (at == word || at[-1] == '=' || at[-1] == '@' || at[-1] == ',' || at[-1] == ':' || (*word == '-' && at == word + 2)))
+            return at;
     return 0;
 }
 
-static int can_access(const char *path, int mode) {
+static int ends_path(char letter) { return !letter || letter == ',' || letter == ':'; }
+
+static long try_access(const char *path, int mode) {
 #ifdef SYS_access /* the call with which the dynamic linker begins: each filter allows it */
-    return !KERNEL(access, path, mode);
+    return KERNEL(access, path, mode);
 #else
-    return !KERNEL(faccessat, AT_FDCWD, path, mode);
+    return KERNEL(faccessat, AT_FDCWD, path, mode);
 #endif
 }
 
-/* The first letters of the lines of PROGRAMS, in their order; and that of the files for programs that were found to be static. */
+/* The first letters of the files in DIRECTORY, which are the daemon's table: see program_table.py. One call finds any of them. */
 enum { LEVELS = '+', OWN_DIRECTORY = '@', STAYS = '-', NETWORK = '=', STATIC = '!' };
 
-/* True if the daemon has a file for ``name``, as it has for each line of LEVELS and STAYS: one call finds that. */
-static int is_named(char sign, const char *name) {
-    char path[sizeof DIRECTORY + NAME_MAX], *end = path;
+/* True if the table has a file for the first ``length`` bytes of ``name``, or for a directory above them: the kernel cannot go through it. */
+static int is_in_table(char sign, const char *name, size_t length) {
+    char path[sizeof DIRECTORY + length + 2], *end = path;
     for (const char *at = DIRECTORY; *at;) *end++ = *at++;
-    for (*end++ = sign; *name && end < path + sizeof path - 1;) *end++ = *name++;
-    *end = 0;
-    return !*name && can_access(path, F_OK);
+    for (*end++ = sign; length--;) *end++ = *name++;
+    end[0] = '/';
+    end[1] = 0;
+    return try_access(path, F_OK) == -ENOTDIR;
+}
+
+static int is_named(char sign, const char *name) {
+    size_t length = 0;
+    while (name[length]) length++;
+    return length < NAME_MAX && is_in_table(sign, name, length);
+}
+
+/* True if the absolute ``path`` is in a directory that each node has for itself; ``in_word``: a comma or colon ends it. */
+static int is_own(const char *path, int in_word) {
+    size_t length = 0;
+    while (length < PATH_BYTES && (in_word ? !ends_path(path[length]) : path[length])) length++;
+    return *path == '/' && !equal(path, "/dev/null") && is_in_table(OWN_DIRECTORY, path, length);
 }
 
 /* Write ``number`` and a null byte, eleven bytes at most; returns where that byte is. */
@@ -119,30 +133,6 @@ static char *write_number(char *text, unsigned number) {
     *end = 0;
     for (char *at = end; at > text; number /= 10) *--at = (char)('0' + number % 10);
     return end;
-}
-
-/* True if the open file ``table`` has a line of ``sign`` for one of ``words``; several words only for OWN_DIRECTORY.
- * It is read in parts, each from a line's end to a line's end: to map it takes longer. */
-static __attribute__((noinline)) int listed(int table, char sign, list words) {
-    char part[1280];
-    const char start[2] = {sign, sign == OWN_DIRECTORY ? '/' : **words};
-    for (long at = 0, last; *words; at += last) {
-        long length = KERNEL(pread64, table, part, sizeof part, at);
-        for (last = length - 2; last > 0 && part[last] != '\n';) last--;
-        if (length < (long)sizeof part) last = length - 1;
-        for (long i = 1; i < last; i++) {
-            if (__builtin_memcmp(part + i, start, 2) || part[i - 1] != '\n') continue;
-            const char *name = part + i + 1;
-            while (i < last && part[i] != '\n') i++;
-            part[i] = 0;
-            for (list word = words; *word; word++)
-                if (sign == OWN_DIRECTORY ? names_directory(*word, name) : equal(*word, name)) return 1;
-            part[i] = '\n';
-        }
-        if (length < (long)sizeof part || !last) break;
-        if (part[last + 1] == STAYS && sign == OWN_DIRECTORY) break;
-    }
-    return 0;
 }
 
 /* Write ``name`` in the first of ``directories``, as PATH has them, to ``path``, or "" if that is empty or too long.
@@ -161,7 +151,7 @@ static const char *join_path(const char *directories, const char *name, char *pa
 static int find_program(const char *name, list env, char *path, size_t size) {
     for (const char *rest = find_variable(env, "PATH="); rest;) {
         rest = join_path(rest, name, path, size);
-        if (can_access(path, X_OK)) return 1;
+        if (!try_access(path, X_OK)) return 1;
     }
     return 0;
 }
@@ -170,8 +160,9 @@ static int find_program(const char *name, list env, char *path, size_t size) {
 static int must_stay(const char *file, list argv) {
     size_t number = count(argv);
     if (!number || number > WORDS || !equal(last_part(argv[0]), last_part(file))) return 1;
-    while (*++argv)
-        if (names_directory(*argv, "/tmp")) return 1; /* as the passes of a compiler do */
+    while (*++argv) /* as the passes of a compiler do */
+        for (const char *at = *argv, *rest; (at = find_path(*argv, at)); at++)
+            if ((rest = after(at, "/tmp")) && (*rest == '/' || ends_path(*rest))) return 1;
     /* a filter for system calls would not go with it, and may forbid those for a token */
     return is_named(STAYS, last_part(file)) || KERNEL(prctl, PR_GET_SECCOMP);
 }
@@ -218,19 +209,15 @@ static int has_odd_name(const char *variable) {
     return *at != '=' || at == variable;
 }
 
-/* True if the environment ``env`` keeps any command here, or the current directory, as far as that is seen without PROGRAMS. */
+/* True if the environment ``env`` or the current directory keeps any command here. */
 static __attribute__((noinline)) int is_bound(list env) {
     /* fakeroot's daemon is on this node, and so are dpkg's locks and what its scripts set up */
     for (; env && *env; env++)
         if (has_odd_name(*env) || after(*env, "NOTIFY_SOCKET=") || after(*env, "FAKEROOTKEY=") || after(*env, "DPKG_MAINTSCRIPT_NAME=") ||
             after(*env, "DPKG_FRONTEND_LOCKED="))
             return 1;
-    static const char own[][9] = {"/tmp", "/var/tmp", "/run", "/dev"};
-    char directory[256];
-    if (KERNEL(getcwd, directory, sizeof directory) < 0) return 0;
-    for (size_t i = 0; i < sizeof own / sizeof *own; i++)
-        if (names_directory(directory, own[i])) return 1;
-    return 0;
+    char directory[128]; /* can_move() has room for a longer one */
+    return KERNEL(getcwd, directory, sizeof directory) > 0 && is_own(directory, 0);
 }
 
 /* True if onnode could not take the place of this process. These cases are rare, and need the C library. */
@@ -244,9 +231,17 @@ static int is_special_caller(int search, list env) {
     return search && !equal(own_path ? own_path : "", given_path ? given_path : ""); /* onnode would search the other one */
 }
 
+/* True if a word of the command has the path of a file of this node, as it is written. */
+static int names_own_file(list argv) {
+    while (*++argv)
+        for (const char *at = *argv; (at = find_path(*argv, at)); at++)
+            if (is_own(at, 1)) return 1;
+    return 0;
+}
+
 /* True if as much of the path ``name`` as exists leads to a directory of this node, or to a pipe or socket: both its ends must be on
  * one node. ``path`` is room to work in. To close a file that is open with O_PATH ends no lock. */
-static int leads_to_own_file(const char *name, int table, char path[static PATH_BYTES]) {
+static int leads_to_own_file(const char *name, char path[static PATH_BYTES]) {
     char link[32] = "/proc/self/fd/", *end = memccpy(path, name, 0, PATH_BYTES);
     int fd = end ? -ENOENT : KERNEL(openat, AT_FDCWD, name, O_PATH | O_CLOEXEC);
     while (end && *path && (fd = KERNEL(openat, AT_FDCWD, path, O_PATH | O_CLOEXEC)) == -ENOENT)
@@ -257,14 +252,14 @@ static int leads_to_own_file(const char *name, int table, char path[static PATH_
     unsigned mode = read_mode(link, &(unsigned){0});
     KERNEL(close, fd);
     path[length > 0 ? length : 0] = 0;
-    return S_ISFIFO(mode) || S_ISSOCK(mode) || listed(table, OWN_DIRECTORY, (char *[]){path, 0});
+    return S_ISFIFO(mode) || S_ISSOCK(mode) || is_own(path, 0);
 }
 
 /* True if a command that has passed must_stay() would do on another node what it does here; frequent reasons against come first. */
-static __attribute__((noinline)) int can_move(const char *path, int search, list argv, list env, int table) {
-    char directory[PATH_BYTES], network[64] = "";
+static __attribute__((noinline)) int can_move(const char *path, int search, list argv, list env) {
+    char directory[PATH_BYTES];
     if (KERNEL(prctl, PR_GET_NO_NEW_PRIVS) || KERNEL(getcwd, directory, sizeof directory) < 0 || *directory != '/') return 0;
-    if (listed(table, OWN_DIRECTORY, (char *[]){directory, (char *)path, 0}) || listed(table, OWN_DIRECTORY, argv + 1)) return 0;
+    if (is_own(directory, 0) || is_own(path, 0)) return 0;
     for (int fd = 3; fd < 10; fd++) /* onnode passes on the first three, and finds the rare higher ones itself */
         if (!KERNEL(fcntl, fd, F_GETFD)) return 0;
     if (is_special_caller(search, env)) return 0;
@@ -273,12 +268,15 @@ static __attribute__((noinline)) int can_move(const char *path, int search, list
         /* each name that is missing costs a call to the root's server: -Wall and -std=c99 are taken for none */
         if (*name == '-' && name[1] != '-' && name[1] != 'o' && !strchr(name, '/')) continue;
         if (*name == '-') name = name[1] == '-' ? "" : name + 2;
-        if (leads_to_own_file(name, table, directory) || (value && leads_to_own_file(value + 1, table, directory))) return 0;
+        if (leads_to_own_file(name, directory) || (value && leads_to_own_file(value + 1, directory))) return 0;
     }
-    /* the files of names may have been missing a moment ago, and a daemon from before an upgrade writes none */
-    if (listed(table, STAYS, (char *[]){last_part(path), 0}) || !can_access(path, X_OK)) return 0;
-    /* from another network namespace the daemon's answer would not come back */
-    return KERNEL(readlinkat, AT_FDCWD, "/proc/self/ns/net", network, sizeof network - 1) > 0 && listed(table, NETWORK, (char *[]){network, 0});
+    return !try_access(path, X_OK);
+}
+
+/* True if the table is complete, and of this network namespace: from another one the daemon's answer would not come back. */
+static __attribute__((noinline)) int can_ask(void) {
+    char network[64] = "";
+    return KERNEL(readlinkat, AT_FDCWD, "/proc/self/ns/net", network, sizeof network - 1) > 0 && is_named(NETWORK, network);
 }
 
 /* What the daemon gets: the process of a job and its node, or the question where the next one should run. */
@@ -325,15 +323,15 @@ enum { UNCHANGED, HERE, THERE };
 
 /* Ask where the command runs; it stands apart, since programs that are not levelled must not need its room on the stack. */
 static __attribute__((noinline)) int ask_place(const char *file, int search, list argv, list env, struct message *message) {
-    char path[search ? PATH_BYTES : 1];
     unsigned version = 0;
-    if (search && last_part(file) == file && find_program(file, environ, path, sizeof path)) file = path;
-    if (last_part(file) == file || is_left_alone(file, &version)) return HERE;
-    int table = KERNEL(openat, AT_FDCWD, PROGRAMS, O_RDONLY | O_CLOEXEC);
-    if (table < 0) return HERE;
-    int moves = can_move(file, search, argv, env, table);
-    KERNEL(close, table);
-    if (!moves || !send_message(message)) return HERE;
+    if (search && last_part(file) == file) {
+        char *path = alloca(PATH_BYTES); /* only then: each further page of the stack costs a fault */
+        if (find_program(file, environ, path, PATH_BYTES)) file = path;
+    }
+    if (last_part(file) == file || is_left_alone(file, &version) || names_own_file(argv)) return HERE;
+    /* the table may have been incomplete for the first checks, or for the last */
+    if (!can_ask() || must_stay(file, argv) || names_own_file(argv) || !can_move(file, search, argv, env) || !can_ask()) return HERE;
+    if (!send_message(message)) return HERE;
     /* only now: to open a file costs a call to the root's server, and to close it ends the caller's POSIX locks on it */
     if (!is_static(file)) return THERE;
     *message->node = STATIC;

@@ -39,6 +39,7 @@ def test_only_a_command_that_would_do_the_same_elsewhere_may_leave(library: Path
     asked = _run_beside_others(sys.executable, _PROGRAMS / "asked_places.py", library)
     assert asked.split() == [
         b"plain",
+        b"null_device",
         b"similar_name",
         b"static",  # only the answer "there" lets the library look at the file
         b"system_of_listed",
@@ -60,6 +61,17 @@ def test_a_program_that_is_not_levelled_needs_no_larger_stack(library: Path, tmp
     table = "mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && touch /run/openssi-loadlevel/+bash-ll"
     script = f'{table} && LD_PRELOAD="$0" exec "$1"'
     assert _run_beside_others("sh", "-c", script, library, program) == b"reported\n"
+
+
+def test_a_program_runs_here_when_the_daemon_does_not_answer(library: Path) -> None:
+    table = "mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && cd /run/openssi-loadlevel"
+    script = (
+        "import os, socket; daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); daemon.bind('socket');"
+        "open('=' + os.readlink('/proc/self/ns/net'), 'x'); os.posix_spawn('/usr/bin/echo', ['echo', 'ran'], os.environ);"
+        "os.wait(); print(len(daemon.recv(64, socket.MSG_DONTWAIT)))"
+    )
+    levelled = ["env", f"LD_PRELOAD={library}", "OPENSSI_LOADLEVEL=1", sys.executable, "-c", script]
+    assert _run_beside_others("sh", "-c", f'{table} && exec "$@"', "sh", *levelled) == b"ran\n16\n"
 
 
 def test_programs_that_stay_do_not_ask_and_count_in_a_burst_all_the_same(library: Path) -> None:

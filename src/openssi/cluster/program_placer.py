@@ -16,7 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from openssi.cluster import guest_groups, load_figures, membership, placement, stay_tokens
+from openssi.cluster import guest_groups, load_figures, membership, placement, program_table, stay_tokens
 from openssi.core import files
 from openssi.core.errors import Error
 
@@ -35,20 +35,6 @@ def write_default_list(root: Path) -> None:
     """Write /cluster/etc/loadlevellist with bash-ll in it, unless there is one; another node may do the same."""
     if not (root / placement.LIST).exists():
         files.write_file(root / placement.LIST, (root / placement.DEFAULT_LIST).read_text())
-
-
-def write_program_table(directory: Path, text: str) -> None:
-    """Write the table ``text`` for the library, and an empty file for each line that names a program; without a text, remove all."""
-    names = {line for line in text.split("\n") if line.startswith(("+", "-")) and "/" not in line and "\0" not in line}
-    present = {entry.name for entry in os.scandir(directory) if entry.name[0] in "+-"}
-    for name in names - present:
-        (directory / name).touch()
-    if text:
-        files.write_if_changed(directory / "programs", os.fsencode(text))
-    else:
-        (directory / "programs").unlink(missing_ok=True)
-    for name in present - names:
-        (directory / name).unlink()
 
 
 class Placer:
@@ -99,13 +85,13 @@ class Placer:
         """
         try:
             self.settings = placement.read_loadlevel_settings(self.root)
-            text = ""
+            names = []
             if self.settings.levels(self.number):
-                text = placement.read_program_table(self.root, self.settings, self.init_node)
-            write_program_table(self.root / DIRECTORY, text)
+                names = program_table.plan_program_table(self.root, self.settings, self.init_node)
+            program_table.write_program_table(self.root / DIRECTORY, names)
             complaint = ""
         except (Error, OSError) as problem:
-            write_program_table(self.root / DIRECTORY, "")
+            program_table.write_program_table(self.root / DIRECTORY, [])
             complaint = str(problem)
         if complaint and complaint != self.complaint:
             self.say(f"error: {complaint}; until then no program is placed")

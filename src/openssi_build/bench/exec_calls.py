@@ -24,7 +24,7 @@ from openssi.cluster.load_figures import Load
 from openssi.core import run
 
 _BENCH = Path(__file__).parent
-_PROGRAMS = Path("/", program_placer.DIRECTORY, "programs")
+_WORDS = ("-I/opt", "-o", "one.o", "src/one.c")
 _CALLERS = 20  # each has its stack and its libraries at other addresses, which decides on a page fault or two
 # It notes the address at which sshd was reached, and ends when all have.
 _JOB = """#!/bin/sh
@@ -45,7 +45,7 @@ def start_daemon(*pressures: float) -> int:
     for path, text in ((placement.LIST, "bash-ll\n"), (placement.STAY, stay), (load_figures.FILE, figures)):
         Path("/", path).parent.mkdir(parents=True, exist_ok=True)
         Path("/", path).write_text(text)
-    _PROGRAMS.parent.mkdir(parents=True, exist_ok=True)
+    Path("/", program_placer.DIRECTORY).mkdir(parents=True, exist_ok=True)
     placer = program_placer.Placer(Path("/"), 1, 1, print)
     placer.follow_settings()
     placer.refresh()
@@ -55,12 +55,13 @@ def start_daemon(*pressures: float) -> int:
 
 
 def measure_calls(times: int, cases: dict[str, tuple[str, dict[str, str]]]) -> dict[str, float]:
-    """Return the time that the library adds to each function, for each program with its further variables."""
+    """Return the time that the library adds to each function, for each command with its further variables."""
     figures: dict[str, list[float]] = {}
     for reason, (name, variables) in [*cases.items()] * _CALLERS:
         environment = {**os.environ, **variables, "PATH": f"/usr/local/bin:{_BENCH}"}
         for function in ("execve", "execvp", "posix_spawn"):
-            words = [function, str(times // _CALLERS), str(_BENCH / name), "-I/opt", "-o", "one.o", "src/one.c"]
+            program, *more_words = name.split()
+            words = [function, str(times // _CALLERS), str(_BENCH / program), *_WORDS, *more_words]
             more = float(run.output([_BENCH / "exec_pairs", *words], env=environment))
             figures.setdefault(f"{function}, {reason}", []).append(more)
     return {case: statistics.mean(values) for case, values in figures.items()}
@@ -123,12 +124,11 @@ def main(words: list[str]) -> None:
             "setuid": ("setuid", levelled),
             "static": ("job", levelled),
             "under fakeroot": ("job-script", {**levelled, "FAKEROOTKEY": "1"}),
+            "a file of this node": ("job-script /proc/version", levelled),
         }
         examined = measure_calls(count, cases)
-        # The library knows /run by itself. It finds /proc in the table, as it does a disk of this node.
-        for reason, directory in (("in /run", "/run"), ("in another directory of this node", "/proc")):
-            os.chdir(directory)
-            examined |= measure_calls(count, {reason: ("job-script", levelled)})
+        os.chdir("/proc")
+        examined |= measure_calls(count, {"in a directory of this node": ("job-script", levelled)})
         figures = [usual, examined]
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))

@@ -14,32 +14,16 @@ from pathlib import Path
 LIBRARY = sys.argv[1]
 DIRECTORY = Path("/run/openssi-loadlevel")
 subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-subprocess.run(["mount", "--bind", "/run", "/mnt"], check=True)  # all that is started in /run stays
+subprocess.run(["mount", "--bind", "/run", "/mnt"], check=True)
 DIRECTORY.mkdir()
-Path("/mnt/own").mkdir()
+DEEP = Path("/mnt/own", *5 * ["z" * 100])
+DEEP.mkdir(parents=True)
 LONGEST = "x" * 254
-# "@/var/tmp" lies across the end of the first part that the library reads
-table = [
-    f"+{LONGEST}",
-    "+bash-ll",
-    "+render",
-    f"@/{'y' * 998}",
-    "@/var/tmp",
-    "@/tmp",
-    *(f"@/media/{number}" for number in range(200)),
-    "@/scratch",
-    "@/mnt/own",
-    *(f"-perl{number}" for number in range(200)),
-    "-bash-ll",
-    "-sh",
-    "-true",
-    "-uname",
-    f"={Path('/proc/self/ns/net').readlink()}",
-]
-(DIRECTORY / "programs").write_text("".join(f"\n{line}" for line in table) + "\n")
-for line in table:
-    if line[0] in "+-" and line != "-uname":
-        (DIRECTORY / line).touch()
+NETWORK = f"={Path('/proc/self/ns/net').readlink()}"
+OWN = ("@/var/tmp", "@/tmp", "@/scratch", "@/mnt/own", "@/dev")
+for entry in (f"+{LONGEST}", "+bash-ll", "+render", *OWN, "-bash-ll", "-sh", "-true", NETWORK):
+    (DIRECTORY / entry).parent.mkdir(parents=True, exist_ok=True)
+    (DIRECTORY / entry).touch()
 daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 daemon.bind(str(DIRECTORY / "socket"))
 (DIRECTORY / "socket").chmod(0o666)
@@ -71,9 +55,13 @@ CASES = {
     "plain": ("/mnt", [], "x", ""),
     "temporary_directory": ("/var/tmp", [], "x", ""),
     "temporary_file": ("/", [], "-I/tmp/x", ""),
-    "known_without_the_table": ("/run", [], "x", ""),
     "in_own_disk": ("/mnt/own", [], "x", ""),
+    "deep_in_own_disk": (str(DEEP), [], "x", ""),
     "own_disk": ("/", [], "/scratch", ""),
+    "own_disk_in_a_list": ("/", [], "-Wl,/usr/lib:/scratch,x", ""),
+    "own_disk_spelled_otherwise": ("/", [], "x,//./scratch/x", ""),
+    "device": ("/", [], "of=/dev/zero", ""),
+    "null_device": ("/", [], "of=/dev/null", ""),
     "similar_name": ("/", [], "/scratches/x", ""),
     "relative_name": ("/var", [], "tmp/x", ""),
     "link": ("/mnt", [], "link", ""),
@@ -102,18 +90,18 @@ CASES = {
     "child_of_sent_listed": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "/run/bash-ll", *SYSTEM], "x", ""),
     "child_of_sent": ("/", ["env", "OPENSSI_LOADLEVEL=sent"], "x", ""),
     "sent_with_a_wrapper": ("/", ["env", "OPENSSI_LOADLEVEL=sent", "nice", "/run/render"], "x", ""),
-    "in_the_table_alone": ("/", ["sh", "-c", "uname >/dev/null"], "x", ""),
     "interpreter": ("/", ["/run/script"], "x", ""),
     "other_path": ("/", [sys.executable, "-c", OTHER_PATH], "x", ""),
     "other_effective_user": ("/", [sys.executable, "-c", OTHER_USER], "x", ""),
     "notifying_service": ("/", [], "x", "NOTIFY_SOCKET"),
     "main_process": ("/", ["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec perl"], "x", ""),
+    "incomplete_table": ("/mnt", [], "x", ""),
     "guest_without_table": ("/", ["env", "OPENSSI_LOADLEVEL=guest", "true"], "x", ""),
 }
 for name, (directory, before, word, variable) in CASES.items():
     environment = {"PATH": os.environ["PATH"], "LD_PRELOAD": LIBRARY, "OPENSSI_LOADLEVEL": "1"}
-    if name == "guest_without_table":
-        (DIRECTORY / "programs").unlink()
+    if name == "incomplete_table":
+        (DIRECTORY / NETWORK).unlink()
     if variable:
         environment[variable] = "() { :; }"
     # "perl" is none of the programs that stay

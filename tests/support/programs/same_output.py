@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 PRELOAD = Path("/etc/ld.so.preload")
-TABLE = Path("/run/openssi-loadlevel/programs")
+TABLE = Path("/run/openssi-loadlevel")
 ENVIRONMENT = {  # Perl and Python print the keys of a table in an order of their own unless told
     "PATH": os.environ["PATH"], "OPENSSI_LOADLEVEL": "1", "PERL_HASH_SEED": "0", "PYTHONHASHSEED": "0"
 }  # fmt: skip
@@ -59,8 +59,9 @@ def ask_without_library(some: list[str]) -> dict[str, tuple[int, bytes]]:
     return answers
 
 
-TABLE.parent.mkdir(exist_ok=True)
-TABLE.write_text("\n+bash-ll\n")
+TABLE.mkdir(exist_ok=True)
+for name in ("+bash-ll", f"={Path('/proc/self/ns/net').readlink()}"):
+    (TABLE / name).touch()
 assert "loadlevel" in Path("/proc/self/maps").read_text(), "this program has no library"
 print(len(programs))
 answers: dict[str, list[tuple[int, bytes]]] = {command: [] for command in commands}

@@ -157,7 +157,7 @@ for daemon in exchange-loads loadlevel/place-programs; do
     two unshare --cgroup "/usr/lib/openssi/$daemon" &
     daemons="$daemons $!"
 done
-until [ -s /run/openssi-loadlevel/programs ] && [ "$(loads | wc -l)" = 2 ]; do sleep 0.1; done
+until [ -e /run/openssi-loadlevel/"=$(readlink /proc/self/ns/net)" ] && [ "$(loads | wc -l)" = 2 ]; do sleep 0.1; done
 ln /bin/bash /bin/bash-ll
 cat >/srv/work/compile <<'EOT'
 #!/bin/sh

@@ -16,6 +16,7 @@ from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
 import openssi
+from openssi.cluster import program_table
 
 ONNODE = ROOT / "bin/onnode"
 
@@ -125,6 +126,30 @@ def test_umask_limits_and_nice_value_are_the_caller_s(onnode: Run) -> None:
     assert result.stdout.decode().split() == ["0027", "200", "300", str(min(os.nice(0) + 3, 19))]  # the highest
 
 
+@pytest.mark.parametrize("shell", ["/bin/dash", "/bin/bash"])
+def test_limits_of_files_and_core_dumps_are_the_same_bytes_with_any_login_shell(
+    onnode: Run, tmp_path: Path, shell: str
+) -> None:
+    # The other side has no limits, as far as this process can lift them.
+    (tmp_path / "ssh").write_text(SSH.replace("exec env", "ulimit -S -f unlimited; ulimit -S -c 0; exec env"))
+
+    def inherit() -> None:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (512 * 2001, resource.RLIM_INFINITY))
+        resource.setrlimit(resource.RLIMIT_CORE, (512 * 3, resource.RLIM_INFINITY))
+
+    script = "prlimit --core --fsize --noheadings --output SOFT; echo ${POSIXLY_CORRECT-unset}"
+    result = onnode("2", "sh", "-c", script, env={"LOGIN_SHELL": shell}, preexec_fn=inherit)
+    assert result.stdout.split() == [b"1536", b"1024512", b"unset"]
+
+
+def test_a_placed_program_runs_here_when_no_file_can_be_made_for_its_connection(
+    onnode: Run, tree: Path, tmp_path: Path
+) -> None:
+    (_own_directory(tree) / ".onnode-10.0.0.2").mkdir(parents=True)
+    assert onnode("--or-here", "2", "echo", "ran", input=b"").stdout == b"ran\n"
+    assert not (tmp_path / "calls").exists()
+
+
 def test_a_placed_program_runs_here_when_the_node_can_t_be_reached(onnode: Run) -> None:
     given = {"OPENSSI_SSH": "false", "OPENSSI_LOADLEVEL": "1"}
     result = onnode("--or-here", "2", "sh", "-c", 'cat; echo "$OPENSSI_LOADLEVEL"; exit 7', env=given, input=b"input ")
@@ -159,8 +184,8 @@ def test_a_placed_program_runs_here_when_it_was_spawned_in_a_directory_of_this_n
     onnode: Run, tree: Path, tmp_path: Path
 ) -> None:
     (tree / "run/openssi-loadlevel").mkdir()
-    (tree / "run/openssi-loadlevel/programs").write_text(f"\n+bash-ll\n@/no\n@{tmp_path}/own\n-ls\n")
-    for name, mark in (("own", b"here"), ("owners", b"guest")):
+    program_table.write_program_table(tree / "run/openssi-loadlevel", ["@/no", f"@{tmp_path}/own"])
+    for name, mark in (("own", b"here"), ("own/below", b"here"), ("owners", b"guest")):
         (tmp_path / name).mkdir()
         call = ["--or-here", "2", "sh", "-c", "cat; echo $OPENSSI_LOADLEVEL"]
         result = onnode(*call, env={"OPENSSI_LOADLEVEL": "1"}, cwd=tmp_path / name, input=b"input ")
@@ -328,6 +353,15 @@ def test_in_the_background_of_a_terminal_there_is_no_input(
 def test_errors_that_go_to_a_file_pass_no_terminal(environment: dict[str, str], tmp_path: Path) -> None:
     _type_at_terminal(f"{ONNODE} 2 true 2>errors", environment, tmp_path)
     assert (tmp_path / "calls").read_text().startswith("-T ")
+
+
+def test_a_placed_program_that_is_typed_at_a_terminal_gets_one_there(
+    environment: dict[str, str], tree: Path, tmp_path: Path
+) -> None:
+    _own_directory(tree).mkdir(parents=True, exist_ok=True)
+    _type_at_terminal(f"{ONNODE} --or-here 2 touch ran; true", environment, tmp_path)
+    assert (tmp_path / "ran").exists()
+    assert "-tt " in (tmp_path / "calls").read_text()
 
 
 @pytest.mark.parametrize("rest", ["2>errors", "| cat"])

@@ -200,3 +200,14 @@ def test_the_boot_image_goes_with_its_kernel_and_stays_through_an_upgrade(
     env = {"DEB_MAINT_PARAMS": parameters, "PATH": f"{tmp_path}:{run.PATH}"}
     run.run([root / "initrd/etc/kernel/postrm.d/zz-openssi", "6.12.1-none"], env=env, timeout=PATIENCE_S)
     assert (tmp_path / "removed").exists() == removed
+
+
+def test_the_pressure_is_that_of_the_last_ten_seconds_if_the_kernel_has_one(tmp_path: Path) -> None:
+    (tmp_path / "proc/pressure").mkdir(parents=True)
+    for name in ("loadavg", "meminfo", "uptime"):
+        (tmp_path / "proc" / name).symlink_to(f"/proc/{name}")
+    assert load_figures.measure_load(tmp_path, 1).pressure is None
+    (tmp_path / "proc/pressure/cpu").write_text(
+        "some avg10=12.50 avg60=3.00 avg300=1.00 total=5\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
+    )
+    assert load_figures.measure_load(tmp_path, 1).pressure == 0.125

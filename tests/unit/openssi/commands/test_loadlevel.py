@@ -43,6 +43,17 @@ def test_guests_are_refused_and_accepted_again() -> None:
     assert loadlevel.change_settings(refusing, "accept", (1, 3), (1, 2, 3), later=True).refuse == ()
 
 
+def test_all_nodes_are_switched_off_and_on_and_say_so(
+    cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("OPENSSI_ROOT", str(cluster_tree))
+    assert loadlevel.main(["-a", "off"]) == 0
+    assert capsys.readouterr().out.splitlines()[1] == "2: off, accepts programs of others, pressure unknown"
+    assert not placement.read_loadlevel_settings(cluster_tree).on
+    assert loadlevel.main(["-a", "on", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)[1] == {"number": 2, "places": True, "takes": True, "pressure": None}
+
+
 @pytest.fixture
 def tree(tmp_path: Path) -> Path:
     for path in (placement.LIST, placement.STAY, load_figures.FILE, f"{program_placer.DIRECTORY}/socket"):
@@ -185,6 +196,26 @@ def test_a_node_that_goes_down_gets_no_programs(ask: Ask, tree: Path) -> None:
     assert ask(-1, b"") == b"0"
 
 
+def test_a_node_that_refuses_guests_gets_no_programs_and_is_no_reason_to_ask(ask: Ask, tree: Path) -> None:
+    ask(os.getppid(), b"0")
+    assert ask(-1, b"") == b"2"
+    (tree / placement.SETTINGS).write_text("refuse = [2]\n")
+    ask.placer.follow_settings()  # type: ignore[attr-defined]
+    assert ask(-1, b"") == b"0"
+    ask.placer.refresh()  # type: ignore[attr-defined]
+    assert stay_tokens.take_tokens() == [0]
+
+
+def test_a_table_that_cannot_be_written_is_removed(
+    ask: Ask, tree: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    (tree / placement.STAY).write_text("ls ps\n")
+    monkeypatch.setattr(Path, "touch", lambda _: Path("/dev/full").write_text("x"))
+    ask.placer.follow_settings()  # type: ignore[attr-defined]
+    assert [path.name for path in (tree / program_placer.DIRECTORY).iterdir()] == ["socket"]
+    assert "No space left on device; until then no program is placed" in capfd.readouterr().out
+
+
 def test_a_process_of_another_user_is_no_job(ask: Ask, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(program_placer, "_owner", lambda _: os.getuid() + 1)
     ask(os.getppid(), b"2")
@@ -242,12 +273,6 @@ def test_the_latest_static_programs_are_remembered_for_their_user(
     assert list(ask.placer.jobs.values()) == [(1, os.getpid())]  # type: ignore[attr-defined]
 
 
-def test_the_files_of_names_follow_the_table(tmp_path: Path) -> None:
-    program_placer.write_program_table(tmp_path, "\n+old\n-ls\n")
-    program_placer.write_program_table(tmp_path, "\n+new\n@/tmp\n-ls\n-../x\n-a\0b\n=net:[1]\n")
-    assert {path.name for path in tmp_path.iterdir()} == {"programs", "+new", "-ls"}
-
-
 def test_questions_are_answered_while_the_root_does_not_answer(ask: Ask, tree: Path) -> None:
     os.mkfifo(tree / placement.SETTINGS)
     placer: program_placer.Placer = ask.placer  # type: ignore[attr-defined]
@@ -268,19 +293,19 @@ def test_without_a_list_there_is_no_table_and_one_complaint(
     tree: Path, ask: Ask, capfd: pytest.CaptureFixture[str]
 ) -> None:
     placer: program_placer.Placer = ask.placer  # type: ignore[attr-defined]
-    table = tree / program_placer.DIRECTORY / "programs"
-    assert table.read_text().startswith("\n+bash-ll\n@/tmp\n")
-    assert table.with_name("+bash-ll").exists()
+    table = tree / program_placer.DIRECTORY
+    assert (table / "+bash-ll").is_file()
+    assert (table / "@/tmp").is_file()
     (tree / placement.LIST).unlink()
     placer.follow_settings()
     placer.follow_settings()
-    assert [path.name for path in table.parent.iterdir()] == ["socket"]
+    assert [path.name for path in table.iterdir()] == ["socket"]
     [line] = capfd.readouterr().out.splitlines()
     assert "loadlevellist: No such file" in line
     (tree / placement.LIST).write_text("bash-ll\n")
     (tree / placement.SETTINGS).write_text("on = false\n")
     placer.follow_settings()
-    assert not table.exists()
+    assert [path.name for path in table.iterdir()] == ["socket"]
 
 
 @pytest.mark.parametrize(
