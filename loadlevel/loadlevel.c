@@ -329,7 +329,7 @@ static __attribute__((noinline)) int ask_place(const char *file, int search, lis
         if (find_program(file, environ, path, PATH_BYTES)) file = path;
     }
     if (last_part(file) == file || is_left_alone(file, &version) || names_own_file(argv)) return HERE;
-    /* the table may have been incomplete for the first checks, or for the last */
+    /* the daemon may just have started, after the first checks, or be removing its table */
     if (!can_ask() || must_stay(file, argv) || names_own_file(argv) || !can_move(file, search, argv, env) || !can_ask()) return HERE;
     if (!send_message(message)) return HERE;
     /* only now: to open a file costs a call to the root's server, and to close it ends the caller's POSIX locks on it */

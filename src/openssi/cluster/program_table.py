@@ -2,13 +2,16 @@
 
 +NAME is a program that is levelled, with all it starts; -NAME a program that stays; @/DIRECTORY a directory that each node has for itself;
 =NETWORK the network namespace in which programs can ask the daemon. The last one exists only while the table is complete.
+Entries that are no longer needed become ~NUMBER, and are used again: a user could keep each removed one open, and so fill /run.
 """
 
 from __future__ import annotations
 
 import os
+import re
 from collections import Counter
 from collections.abc import Collection
+from itertools import takewhile
 from pathlib import Path
 
 from openssi.cluster import fstab
@@ -18,6 +21,7 @@ from openssi.core.errors import Error, file_error
 _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - only compared
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
 _MOUNT_BYTES = {2: 1024, 1: 4096}  # of the table, for the mounts below one directory, by its depth
+_DEEPEST = 8  # parts of the path of a mount in the table
 _PATH_BYTES = 1024  # as in loadlevel.c
 _NAME_MAX = 255
 
@@ -56,14 +60,16 @@ def _own_directories(root: Path, init_node: int) -> list[str]:
     )
     listed = (os.path.normpath(f"/{point.lstrip('/')}") for point in fstab.own_mount_points(table, init_node))
     mounted = _merge_mount_points(fstab.unshared_mount_points(table, init_node, mountinfo))
-    paths = dict.fromkeys(path for path in (*_OWN, *listed, *mounted) if path != "/")
+    # In the words of a command, the library takes a comma or colon for the end of a path.
+    heads = (head for path in (*_OWN, *listed, *mounted) for head in (path, re.split("[,:]", path)[0]))
+    paths = dict.fromkeys(filter(None, (head.rstrip("/") for head in heads)))
     prefixes = tuple(f"{path}/" for path in paths)
     return [path for path in paths if not path.startswith(prefixes)]
 
 
 def _merge_mount_points(points: list[str]) -> list[str]:
     """Return ``points``, sorted, with a directory in the place of too many or too long ones below it: any user can mount (FUSE)."""
-    paths = {_ancestor(point, 3) if point.startswith(_CONTAINERS) else point for point in points}
+    paths = {_ancestor(point, 3 if point.startswith(_CONTAINERS) else _DEEPEST) for point in points}
     for depth, most in _MOUNT_BYTES.items():
         sizes: Counter[str] = Counter()
         for path in paths:
@@ -73,20 +79,36 @@ def _merge_mount_points(points: list[str]) -> list[str]:
 
 
 def _ancestor(path: str, depth: int) -> str:
-    return "/".join(path.split("/")[: depth + 1])
+    """Return up to ``depth`` parts of ``path``, and none that is too long for a file of the table: FUSE allows such names."""
+    return "/".join(takewhile(lambda part: len(os.fsencode(part)) <= _NAME_MAX, path.split("/")[: depth + 1]))
 
 
 def write_program_table(directory: Path, names: Collection[str]) -> None:
     """Make the table in ``directory`` have the files ``names`` of plan_program_table(); other files there are left alone."""
     entries = {*names, *(name[: end + 1] for name in names for end, letter in enumerate(name) if letter == "/")}
     present = _list_entries(directory)
+    spares = {name for name in present if name[0] == "~" and names}
+    present -= spares
     if present == entries:
         return
     marks = {name for name in present | entries if name[0] == "="}
     for name in [*(present & marks), *sorted(present - entries - marks, reverse=True)]:
-        (os.rmdir if name.endswith("/") else os.unlink)(directory / name)
+        path = directory / name
+        if names and name[0] == "@":
+            spares.add(spare := f"~{path.stat().st_ino}{_slash(name)}")
+            path.rename(directory / spare)
+        else:
+            (Path.rmdir if _slash(name) else Path.unlink)(path)
     for name in [*sorted(entries - present - marks), *(entries & marks)]:
-        (Path.mkdir if name.endswith("/") else Path.touch)(directory / name)
+        if name[0] == "@" and (spare := next((old for old in spares if _slash(old) == _slash(name)), "")):
+            spares.remove(spare)
+            (directory / spare).rename(directory / name)
+        else:
+            (Path.mkdir if _slash(name) else Path.touch)(directory / name)
+
+
+def _slash(name: str) -> str:
+    return "/" if name.endswith("/") else ""
 
 
 def _list_entries(directory: Path) -> set[str]:
@@ -94,7 +116,7 @@ def _list_entries(directory: Path) -> set[str]:
     names, unread = set(), [""]
     for parent in unread:
         for entry in os.scandir(directory / parent):
-            if parent or entry.name[0] in "+-@=":
+            if parent or entry.name[0] in "+-@=~":
                 names.add(name := f"{parent}{entry.name}{'/' if entry.is_dir() else ''}")
                 if entry.is_dir():
                     unread.append(name)

@@ -113,8 +113,19 @@ def test_the_mounts_of_one_user_do_not_fill_the_table(tree: Path, count: int, re
     assert own[2] in ("/public", "/public/0")
 
 
+def test_a_deep_mount_or_one_with_too_long_a_name_counts_for_a_directory_above_it(tree: Path) -> None:
+    assert _own_mounts(tree, [f"/home/alice{'/a' * 400}", f"/home/bob/m/{'x' * 256}"]) == [
+        "/home/alice/a/a/a/a/a/a",
+        "/home/bob/m",
+    ]
+
+
+def test_a_mount_point_is_also_known_by_what_stands_before_a_comma_or_colon(tree: Path) -> None:
+    assert _own_mounts(tree, ["/:x", "/mnt/a:b", "/opt/x/,y"]) == ["/:x", "/mnt/a:b", "/mnt/a", "/opt/x"]
+
+
 def _list_files(directory: Path) -> set[str]:
-    return {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file()}
+    return {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file() and path.name[0] != "~"}
 
 
 def test_the_files_follow_the_table(tmp_path: Path) -> None:
@@ -138,9 +149,14 @@ def test_a_table_that_is_half_written_lets_no_program_ask(tmp_path: Path) -> Non
     assert _list_files(tmp_path) == {"=net:[1]", "@/mnt"}
 
 
-def test_the_deepest_mount_point_of_a_user_comes_and_goes(tmp_path: Path) -> None:
-    name = f"@{'/a' * 511}"
-    write_program_table(tmp_path, [name])
-    assert (tmp_path / name).is_file()
-    write_program_table(tmp_path, [])
-    assert not list(tmp_path.iterdir())
+def test_entries_are_used_again_since_a_user_could_keep_removed_ones_open(tmp_path: Path) -> None:
+    inodes = set()
+    for number in range(5):
+        write_program_table(tmp_path, ["@/tmp"])
+        write_program_table(tmp_path, ["@/tmp", name := f"@/home/alice/{number}/far"])
+        inodes |= {path.stat().st_ino for path in tmp_path.rglob("*")}
+        with (tmp_path / name).open() as held:
+            write_program_table(tmp_path, ["@/tmp"])
+            assert os.fstat(held.fileno()).st_nlink
+        assert _list_files(tmp_path) == {"@/tmp"}
+    assert len(inodes) == 6
