@@ -122,8 +122,8 @@ def check_service_address(text: str, nic: Interface, cvip: str | None) -> str:
     return address
 
 
-def parse_pool(text: str, nic: Interface, service_address: str) -> tuple[str, str]:
-    """Return the first and last address of ``FIRST-LAST``; ValueError when it is not a range or contains a taken address."""
+def parse_pool(text: str, nic: Interface, taken: Sequence[str]) -> tuple[str, str]:
+    """Return the first and last address of ``FIRST-LAST``; ValueError when it is not a range or contains the card's or a ``taken`` one."""
     first, dash, last = (part.strip() for part in text.partition("-"))
     if not dash:
         raise ValueError(f"pool '{text}': expected FIRST-LAST")
@@ -131,7 +131,7 @@ def parse_pool(text: str, nic: Interface, service_address: str) -> tuple[str, st
     low, high = (IPv4Address(end) for end in ends)
     if low > high:
         raise ValueError(f"pool '{text}': the first address is higher than the last; expected FIRST-LAST")
-    for own in (nic.ip, service_address):
+    for own in (nic.ip, *taken):
         if low <= IPv4Address(own) <= high:
             raise ValueError(f"pool '{text}': contains {own}, which is taken")
     return ends
@@ -144,12 +144,12 @@ def default_service_address(nic: Interface, cvip: str | None = None) -> str:
     return next(address for address in candidates if address not in (nic.ip, cvip))
 
 
-def default_pool(nic: Interface, service_address: str) -> str:
+def default_pool(nic: Interface, taken: Sequence[str]) -> str:
     """Return the widest free range, of at most 128 addresses, in the upper half of the network."""
     network = nic.network
     low, high = int(network.network_address) + network.num_addresses // 2, int(network.broadcast_address) - 1
     low = max(low, high - 160)
-    used_addresses = sorted({int(nic.address.ip), int(IPv4Address(service_address))})
+    used_addresses = sorted({int(IPv4Address(address)) for address in (nic.ip, *taken)})
     edges = [low - 1, *(value for value in used_addresses if low <= value <= high), high + 1]
     gap = max(itertools.pairwise(edges), key=lambda pair: (pair[1] - pair[0], pair))
     first, last = gap[0] + 1, min(gap[1] - 1, gap[0] + 128)
@@ -205,7 +205,9 @@ def _complete(answers: Answers, nics: Sequence[Interface], resolve: Mapping[str,
         raise ValueError(
             f"clustername {name}: resolves to {resolve[name]}; expected "
             + (f"the CVIP {expected}" if cvip else f"no address but the service address {expected}")
+            + ": choose another name, correct its entry, or give its address as the CVIP"
         )
+    taken = [service_address, expected]
     return CheckedAnswers(
         number=number,
         nic=nic,
@@ -214,6 +216,6 @@ def _complete(answers: Answers, nics: Sequence[Interface], resolve: Mapping[str,
         clustername=name,
         failover=bool(answers.root_failover),
         service_address=service_address,
-        pool=parse_pool(answers.pool or default_pool(nic, service_address), nic, service_address),
+        pool=parse_pool(answers.pool or default_pool(nic, taken), nic, taken),
         kernel_arguments=check_new_arguments(answers.kernel_arguments or ""),
     )

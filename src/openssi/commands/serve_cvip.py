@@ -9,6 +9,7 @@ from functools import partial
 from openssi.cluster import configuration
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
+from openssi.cvip.cvip_address import check_cvip
 from openssi.cvip.cvip_node import CvipNode
 
 
@@ -26,6 +27,7 @@ def main(argv: Sequence[str]) -> int:
     if address is None:
         print(f"no CVIP in /{configuration.SETTINGS}")
         return 0
+    check_cvip(cluster)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     node = CvipNode(cluster, number, address, partial(print, flush=True))
     try:

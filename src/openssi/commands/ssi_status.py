@@ -7,6 +7,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterable, Sequence
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from openssi.cluster import (
@@ -216,6 +217,12 @@ def _cvip_lines(root: Path, view: ClusterView) -> list[str]:
     lines = original_settings.original_lines(root, cvip)
     if not cvip or (number := this_node_number(root)) is None:
         return lines
+    try:
+        cvip_address.check_cvip(view.cluster)
+    except Error as problem:
+        return [*lines, f"the CVIP is not served: {problem}"]
+    if (pool := view.cluster.settings.pool) and IPv4Address(pool[0]) <= IPv4Address(cvip) <= IPv4Address(pool[1]):
+        lines.append(f"the CVIP {cvip} may be leased to a new machine: it is in the pool (ssi-create --pool)")
     if (served := cvip_state.read_cvip_state(root)) is None:
         lines.append(f"the CVIP {cvip} is not served by this node (systemctl status openssi-cvip)")
     elif served.director == number and cvip_address.find_outside_card(cvip, list_links()) is None:

@@ -6,13 +6,23 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from openssi.cluster.configuration import SETTINGS, Cluster
 from openssi.cluster.service_address import address_command
+from openssi.core.errors import Error
 from openssi.core.network_links import NetworkLink
 
 LOOPBACK = "lo"
 # Answer ARP only for addresses of the asked card, and ask with the card's own: nobody else may claim the CVIP.
 _ARP_OPTIONS = {"arp_ignore": "1", "arp_announce": "2"}
 _HOST = 32  # the prefix of an address without a network
+
+
+def check_cvip(cluster: Cluster) -> None:
+    """Raise Error if the CVIP is the service address or a node's: the nodes that took it would lose the root, or that node."""
+    owners = {node.ip: f"the address of node {node.number}" for node in cluster.nodes}
+    owners[cluster.service_address] = "the service address"
+    if owner := owners.get(cluster.settings.cvip or ""):
+        raise Error(f"/{SETTINGS}: cvip {cluster.settings.cvip}: {owner}; expected one that no machine has")
 
 
 def _list_cards(address: str, links: Sequence[NetworkLink]) -> Iterator[tuple[str, str]]:

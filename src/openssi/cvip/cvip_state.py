@@ -129,7 +129,9 @@ def state_lines(state: CvipState) -> list[str]:
     for port, pool in state.pools.items():
         nodes = ", ".join(f"{node}{_remark(weight, pool)}" for node, weight in pool.items())
         lines.append(f"  {port!s:<10} node {nodes}")
-    return lines if state.pools else [f"{lines[0]} nothing: no node listens on a balanced port (setport_weight)"]
+    if not state.pools:
+        return [f"{lines[0]} nothing: no node with a card in its network listens on a balanced port (setport_weight)"]
+    return lines
 
 
 def _remark(weight: int, pool: Mapping[int, int]) -> str:

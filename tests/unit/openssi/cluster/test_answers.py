@@ -73,3 +73,10 @@ def test_any_file_of_answers_is_read_or_refused(tmp_path_factory: pytest.TempPat
         answers.read_answers(path)
     except Error as problem:
         assert str(path) in str(problem)
+
+
+def test_the_cvip_is_never_leased_to_a_new_machine() -> None:
+    given_cvip = dataclasses.replace(_GOOD, cvip="10.0.0.200")
+    assert answers.check_answers(given_cvip, NICS, {}).pool == ("10.0.0.128", "10.0.0.199")
+    with pytest.raises(Error, match=r"contains 10\.0\.0\.200, which is taken"):
+        answers.check_answers(dataclasses.replace(given_cvip, pool="10.0.0.128-10.0.0.253"), NICS, {})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,8 @@ from openssi.cluster import configuration
 from openssi.cluster.cluster_view import ClusterView, observe_cluster
 from openssi.cluster.load_figures import Load
 from openssi.cluster.membership import DOWN
-from openssi.commands import ssi_status
+from openssi.commands import serve_cvip, ssi_status
+from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
 from openssi.core.network_links import NetworkLink, parse_links
 from openssi.cvip import cvip_state, port_weights
@@ -35,6 +37,26 @@ def test_a_cvip_that_nobody_can_reach_is_a_problem(cluster_tree: Path, monkeypat
     [line] = [line for line in _lines(view) if "CVIP" in line]
     assert line.startswith(f"the CVIP {CVIP} keeps its last settings: ")
     assert "cvip.toml" in line
+
+
+@pytest.mark.parametrize(
+    ("cvip", "owner"), [("10.0.0.254", "the service address"), ("10.0.0.1", "the address of node 1")]
+)
+def test_an_address_that_the_cluster_needs_is_not_served_as_the_cvip(cluster_tree: Path, cvip: str, owner: str) -> None:
+    with (cluster_tree / configuration.SETTINGS).open("a") as settings:
+        settings.write(f'cvip = "{cvip}"\n')
+    [line] = [line for line in _lines(observe_cluster(cluster_tree)) if "CVIP" in line]
+    assert line.startswith(f"the CVIP is not served: /cluster/etc/cluster.toml: cvip {cvip}: {owner}; expected")
+    with pytest.raises(Error, match=owner):
+        serve_cvip.main([])
+
+
+def test_a_cvip_in_the_pool_is_a_problem(cluster_tree: Path) -> None:
+    settings = replace(
+        configuration.load_cluster(cluster_tree).settings, pool=("10.0.0.128", "10.0.0.200"), cvip="10.0.0.200"
+    )
+    (cluster_tree / configuration.SETTINGS).write_text(settings.text)
+    assert any("may be leased to a new machine" in line for line in _lines(observe_cluster(cluster_tree)))
 
 
 def test_the_director_and_the_pools_are_shown_and_a_second_address_of_the_old_settings_is_explained(
