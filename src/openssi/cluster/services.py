@@ -36,10 +36,17 @@ class ServiceRule:
 
 def check_unit(text: str) -> str:
     """Return ``text`` as the name of a unit, with ``.service`` added when it has no suffix; Error when it is invalid."""
-    name = text if "." in text else f"{text}.service"
+    # A dot may be part of a name: php8.4-fpm
+    name = text if text.rpartition(".")[2].isalpha() and "." in text else f"{text}.service"
     if not _UNIT.fullmatch(name):
-        raise Error(f"unit '{text}': expected a name such as cron.service")
+        raise Error(f"unit '{text}': expected a name with its type, such as cron.service")
     return name
+
+
+def is_enabled(root: Path, unit: str) -> bool:
+    """Return True if another unit of the tree ``root`` wants or requires ``unit`` by a link, as systemctl enable makes them."""
+    directories = (f"{top}/systemd/system/*.{kind}" for top in ("etc", "usr/lib") for kind in ("wants", "requires"))
+    return any((directory / unit).is_symlink() for pattern in directories for directory in root.glob(pattern))
 
 
 def check_scope(text: str) -> str:

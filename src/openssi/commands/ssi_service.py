@@ -53,7 +53,7 @@ def _parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """List the policy, or set or reset the line of one unit; ``--now`` starts and stops the unit accordingly."""
     parser = _parser()
-    options = parser.parse_args(argv)
+    options = parser.parse_intermixed_args(argv)
     root = root_directory()
     if options.exclude and (options.action in ("list", "reset") or options.scope in ("init", "once", "none")):
         parser.error("--exclude: expected drain, undrain, or set with every or with nodes")
@@ -104,7 +104,7 @@ def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: boo
 
 def _scope(root: Path, text: str, excluded: Sequence[str]) -> str:
     """Return ``text``, a word or a set of nodes, less ``excluded``, as the policy has it; Error when it is neither."""
-    if not excluded and (text in services.WORDS or ":" in text or not configuration.cluster_exists(root)):
+    if not excluded and (text in services.WORDS or not configuration.cluster_exists(root)):
         return services.check_scope(text)
     cluster = configuration.load_cluster(root)
     try:
@@ -135,7 +135,7 @@ def _print_difference(root: Path, name: str, scope: str | None, *, now: bool) ->
             if scope
             else services.load_shipped_services(root).get(name)
         )
-        for number, verb in service_actions(root, rule):
+        for number, verb in service_actions(root, name, rule):
             print(f"! onnode {number} systemctl {verb} {name}")
 
 
@@ -158,7 +158,7 @@ def _list_rules(root: Path, only: str | None, *, as_json: bool) -> int:
     return 0
 
 
-def service_actions(root: Path, rule: services.ServiceRule | None) -> list[tuple[int, str]]:
+def service_actions(root: Path, name: str, rule: services.ServiceRule | None) -> list[tuple[int, str]]:
     """Return for each node that is up its number and ``stop`` or ``start``, all stops first; Error when no node is up."""
     living_numbers = node_sets.living_nodes(configuration.load_cluster(root))
     members = membership.read_members(root)
@@ -167,7 +167,7 @@ def service_actions(root: Path, rule: services.ServiceRule | None) -> list[tuple
     actions = []
     for number in living_numbers:
         init = members[number].role == "init"
-        runs = rule.runs_on(number, init=init) if rule else init
+        runs = rule.runs_on(number, init=init) if rule else init and services.is_enabled(root, name)
         actions.append((number, "start" if runs else "stop"))
     return sorted(actions, key=lambda action: (action[1] == "start", action[0]))
 
@@ -177,7 +177,7 @@ def apply_rule(root: Path, name: str, rule: services.ServiceRule | None) -> int:
 
     If a node cannot stop it, no node starts it: a service that runs twice may destroy its data.
     """
-    actions = service_actions(root, rule)
+    actions = service_actions(root, name, rule)
     starting = [number for number, verb in actions if verb == "start"]
     failed = [number for number, verb in actions if verb == "stop" and not _run_systemctl(number, verb, name)]
     if failed and starting:
@@ -205,7 +205,7 @@ def _warn_of_running_unit(root: Path, name: str, rule: services.ServiceRule | No
     """Print a warning if the unit is active on nodes that lose it: one that boots before them starts it beside them."""
     if not configuration.cluster_exists(root) or not node_sets.living_nodes(configuration.load_cluster(root)):
         return
-    losing = [number for number, verb in service_actions(root, rule) if verb == "stop"]
+    losing = [number for number, verb in service_actions(root, name, rule) if verb == "stop"]
     answers = parallel_commands.run_on_nodes(
         losing, ["systemctl", "is-active", "--quiet", name], timeout=run.PATIENCE_S
     )

@@ -82,3 +82,24 @@ def test_nodes_are_left_out_of_draining_and_of_no_word_for_one_node(
     assert invoke(monkeypatch, ssi_service, "drain", "@all", "-x", "1") == 0
     assert list(port_weights.read_cvip_settings(cluster_tree).drained) == [2]
     assert run_command("ssi-service", ["set", "cron", "once", "-x", "1"], monkeypatch) == 2
+
+
+@pytest.mark.parametrize(("enabled", "expected"), [(True, ["2 stop", "1 start"]), (False, ["1 stop", "2 stop"])])
+def test_a_unit_without_a_rule_starts_only_if_it_is_enabled(
+    cluster_tree: Path, calls: list[str], monkeypatch: pytest.MonkeyPatch, enabled: bool, expected: list[str]
+) -> None:
+    if enabled:
+        wants = cluster_tree / "etc/systemd/system/multi-user.target.wants"
+        wants.mkdir(parents=True, exist_ok=True)
+        (wants / "php8.4-fpm.service").symlink_to("/usr/lib/systemd/system/php8.4-fpm.service")
+    assert invoke(monkeypatch, ssi_service, "reset", "--now", "php8.4-fpm") == 0
+    assert calls == expected
+
+
+@pytest.mark.usefixtures("calls")
+@pytest.mark.parametrize("scope", ["99", "2:99"])
+def test_a_node_that_does_not_exist_is_refused(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], scope: str
+) -> None:
+    assert run_command("ssi-service", ["set", "nginx", scope], monkeypatch) == 1
+    assert "99: not in /etc/clustertab" in capsys.readouterr().err
