@@ -40,7 +40,7 @@ def _read_program_names(path: Path) -> list[str]:
 def plan_program_table(root: Path, settings: LoadlevelSettings, init_node: int) -> list[str]:
     """Return the names of the table's files, none if no program is levelled. Raises Error for a list that cannot be used."""
     levelled = _read_program_names(root / LIST)
-    staying = [*settings.stay, *_read_program_names(root / STAY)]
+    staying = [*(word.rpartition("/")[2] for word in settings.stay), *_read_program_names(root / STAY)]
     if not levelled:
         return []
     names = [*(f"+{name}" for name in levelled), *(f"@{path}" for path in _own_directories(root, init_node))]
@@ -48,7 +48,7 @@ def plan_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
     for name in names:
         if len(os.fsencode(name)) > (most := _PATH_BYTES if name[0] == "@" else _NAME_MAX):
             raise Error(f"{name[1:40]}...: name of a program or mount point: expected under {most} bytes")
-    return [name for name in names if "\0" not in name and (name[0] == "@" or "/" not in name)]
+    return [name for name in names if "\0" not in name and name != "-"]
 
 
 def _own_directories(root: Path, init_node: int) -> list[str]:
