@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.installed_members import Members, open_lab
+from support import nfs_suites
+from support.installed_members import NUMBERS, Members, open_lab
 
 from openssi_build.lab.walk import BOOT_S
 from openssi_build.project import Project
@@ -49,6 +50,20 @@ def test_the_root_and_home_get_a_copy_on_another_machine_which_takes_over(member
     members.come_back_as_a_node(members.lose_server())
     members.wait_for_equal_copies()
     members.reached.add("copies")
+
+
+def test_nfstest_passes_across_a_move_and_a_power_cut(members: Members) -> None:
+    members.needs("copies")
+    nfs_suites.install_nfstest(members)
+    first = members.server(NUMBERS)
+    with nfs_suites.run_suite(members, nfs_suites.lock_suite(first)):
+        # Not across the power cut: a call that is in flight then may report that it is already done.
+        with nfs_suites.run_suite(members, nfs_suites.POSIX):
+            members.move_root(3 - first)
+        members.wait_for_equal_copies()
+        lost = members.lose_server()
+    members.come_back_as_a_node(lost)
+    members.wait_for_equal_copies()
 
 
 def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members) -> None:

@@ -220,7 +220,7 @@ class Members(Tour):
 def open_lab(project: Project, root: Path, repository: Path, directory: Path) -> Iterator[Members]:
     """Yield machines that are off: Debian on the root's disk, empty disks in ``directory``, and ``repository`` to install from."""
     needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
-    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nginx", *COMPILER]
+    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
     disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
     run.run(["cp", "--sparse=always", disk, directory / "shared.img"])
     for name in ("node1", "node2", "node3", "node4", "home"):
