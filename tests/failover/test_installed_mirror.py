@@ -84,5 +84,5 @@ def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Me
     members.needs("replaced")
     members.switch_failover_off()
     members.start_without_failover()
-    members.ok("findmnt --source /dev/vdb1 /home && grep before /home/old && grep . /home/file")
+    members.ok("findmnt --source /dev/vdb1 --mountpoint /home && grep before /home/old && grep . /home/file")
     members.ok("ssi-failover unconvert && ! /usr/lib/openssi/metadata-room free /dev/vda1")
