@@ -169,6 +169,7 @@ class SmallMembers:
         Hooks run in the order of their names; the one that starts the engine is failover.
         """
         directory = self.lab.directory / f"hook-{name}"
+        directory.mkdir(exist_ok=True)
         files.write_file(directory / "programs", "\n".join(["/usr/bin/flock", *programs]))  # ldd needs one
         archive = failover_layer.pack_layer(debian, {f"lib/openssi/hooks/before-root/{name}": text}, directory)
         files.write_file(directory / "initrd.img", self.image.read_bytes() + archive)
