@@ -9,7 +9,7 @@ from pathlib import Path
 from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab.small_members import SERVES, SmallMembers
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, eventually
 
 
 def lose_the_server(
@@ -37,8 +37,10 @@ def lose_the_server(
     other.send("crm_resource --resource root --clear\n")
     other.wait("--clear: 0", PATIENCE_S)
 
+    _open_silent_connection(last, 3 if 3 in machines else first, machines[serving])
     lose(machines[serving])
     other.wait(SERVES, PATIENCE_S)
+    eventually(lambda: "] RESET" in last.text, "the end of a connection to the lost server", every=0.5)
     written = set(re.findall(r"WRITTEN (\d-\d+)\.", last.log.read_text(errors="replace")))
     last.wait(rf"WRITTEN \d-{len(written) + 2}\.", PATIENCE_S)
 
@@ -62,6 +64,18 @@ def lose_the_server(
         assert "reboot: Power down" in machine.text, machine.log
     assert other.text.count("failover: this node has left the root") == 2
     return 3 - serving, written
+
+
+def _open_silent_connection(client: Machine, number: int, server: Machine) -> None:
+    """Connect node ``number`` to the root's ``server``, and wait until that has noted it; ``client`` prints RESET when it ends.
+
+    Nothing is ever sent on it: only the next server can end it.
+    """
+    client.send("""start /in-layer sh -c "sleep 1d | { nc 10.10.0.100 2049; echo '<5>RESET'; }"\n""")
+    count = f"grep -cF 10.10.0.{number}: /srv/root/cluster/nfsd-state/connections"
+    server.send(f"start /in-layer sh -c 'until {count} | grep -qx 2; do sleep 1; done; sync'; echo '<5>NOTED'\n")
+    server.wait(r"\] NOTED", PATIENCE_S)
+    assert "] RESET" not in client.text
 
 
 def check_root(filesystem: Path | str, written: set[str], directory: str = "/written") -> None:

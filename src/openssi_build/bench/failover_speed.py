@@ -24,6 +24,7 @@ from openssi_build.upstream.chroot import Chroot
 _LIMIT_S = 600
 _WRITTEN = r"^\[ *([\d.]+)\] WRITTEN 3-"
 _EVERY_S = 0.1  # node 3 writes a file
+_MONITOR_S = 12  # until the server has noted the connections of its clients
 _MOVE = "crm_resource --resource root --move"
 _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
@@ -34,8 +35,8 @@ class _Profile:
 
     name: str
     bar_s: float
-    token_ms: int = 3000
-    watchdog_s: int = 5
+    token_ms: int = FailoverSettings.token_ms
+    watchdog_s: int = FailoverSettings.watchdog_s
     board: bool = False
     reserve_disk: bool = False
     copies: tuple[Copy, ...] = ()
@@ -132,6 +133,7 @@ def _move(members: SmallMembers, server: int) -> float:
 def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
     """Cut the power of the node ``server``; return the seconds until another one serves the root, and from then until node 3 has written."""
     writer, other = members.lab.machines[3], members.lab.machines[3 - server]
+    time.sleep(_MONITOR_S)
     members.lab.machines[server].kill()
     begin = time.monotonic()
     other.wait(SERVES, _LIMIT_S)
