@@ -130,7 +130,7 @@ class Members(Tour):
         """Switch root failover on, and restart all; an emulated machine may not run for seconds, so the times are long."""
         self.ok(f"ssi-failover on --witness 3{more}")
         self.ok(
-            "sed -i 's/^token-ms = 3000/token-ms = 10000/; s/^watchdog-s = 5/watchdog-s = 30/' /cluster/etc/failover.toml"
+            "sed -i 's/^token-ms = [0-9]*/token-ms = 10000/; s/^watchdog-s = 5/watchdog-s = 30/' /cluster/etc/failover.toml"
         )
         self.ok("ssi-failover update")
         self.shut_down("ssi-shutdown -r -t 1500", on=1)

@@ -84,7 +84,7 @@ class FailoverSettings:
 
     device: str
     witnesses: tuple[int, ...] = ()
-    token_ms: int = 3000
+    token_ms: int = 2300  # corosync waits 2.2 times as long: no shorter than the node's own watchdog
     watchdog_s: int = 5
     witness_host: str = ""
     reserve_disk: bool = False

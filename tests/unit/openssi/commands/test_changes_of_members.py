@@ -149,9 +149,9 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
 @pytest.mark.parametrize(
     ("line", "online", "token_ms", "says"),
     [
-        ("ssi-rmnode 3 --force", "node1 node2 node3", 3000, "2 of 4 members would vote"),
+        ("ssi-rmnode 3 --force", "node1 node2 node3", SETTINGS.token_ms, "2 of 4 members would vote"),
         ("ssi-rmnode 3 --force", "node1 node2 node3 node4", 4000, "runs with other settings"),
-        ("ssi-chnode 1 --no-failover", "node1 node2 node3 node4", 3000, "init"),
+        ("ssi-chnode 1 --no-failover", "node1 node2 node3 node4", SETTINGS.token_ms, "init"),
     ],
 )
 def test_no_member_leaves_that_the_others_need(
