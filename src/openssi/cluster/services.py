@@ -39,7 +39,7 @@ def check_unit(text: str) -> str:
     # A dot may be part of a name: php8.4-fpm
     name = text if text.rpartition(".")[2].isalpha() and "." in text else f"{text}.service"
     if not _UNIT.fullmatch(name):
-        raise Error(f"unit '{text}': expected a name with its type, such as cron.service")
+        raise Error(f"unit '{text}': expected a name such as cron.service")
     return name
 
 
