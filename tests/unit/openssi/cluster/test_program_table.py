@@ -28,10 +28,10 @@ def tree(tmp_path: Path) -> Path:
 
 
 def test_the_table_has_the_programs_of_the_list_by_name(tree: Path) -> None:
-    names = plan_program_table(tree, LoadlevelSettings(stay=("tool", "/usr/bin/gcc", "x/", "a\0b")), 1)
+    names = plan_program_table(tree, LoadlevelSettings(stay=("tool", "../x", "/usr/bin/gcc", "x/", "a\0b")), 1)
     network = Path("/proc/self/ns/net").readlink()
     own = "@/tmp @/var/tmp @/run @/dev @/proc @/sys @/data @/scratch"
-    assert " ".join(names) == f"+bash-ll +render {own} -tool -gcc -ls -cat ={network}"
+    assert " ".join(names) == f"+bash-ll +render {own} -tool -x -gcc -ls -cat ={network}"
 
 
 def test_no_directory_of_the_table_is_below_another_one_or_outside_of_it(tree: Path) -> None:
