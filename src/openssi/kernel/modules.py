@@ -1,6 +1,7 @@
 """The module tables that depmod writes (modules.dep(5)), read the way libkmod reads them."""
 
 import fnmatch
+import mmap
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
@@ -27,14 +28,14 @@ def normalize_module_name(path: str) -> str:
     return stem if ko and suffix in _SUFFIXES else stem + ko + suffix
 
 
-def _lines_with(start: str, text: str) -> Iterator[str]:
+def _lines_with(start: str, text: bytes | mmap.mmap) -> Iterator[str]:
     """Yield the lines of ``text`` that begin with ``start``, but not the first line; a regular expression takes ten times as long."""
-    start = f"\n{start}"
-    at = text.find(start)
+    prefix = f"\n{start}".encode("utf-8", "replace")
+    at = text.find(prefix)
     while at >= 0:
-        end = text.find("\n", at + 1)
-        yield text[at + 1 : end if end >= 0 else None]
-        at = text.find(start, at + 1)
+        end = text.find(b"\n", at + 1)
+        yield text[at + 1 : end if end >= 0 else None].decode("utf-8", "replace")
+        at = text.find(prefix, at + 1)
 
 
 class ModuleMatch(NamedTuple):
@@ -49,7 +50,7 @@ class DependencyTable(Mapping[str, tuple[str, tuple[str, ...]]]):
 
     def __init__(self, lines: dict[str, str], paths: str) -> None:
         self._lines = lines
-        self._paths = f"\n{paths}"
+        self._paths = f"\n{paths}".encode()
         self._split: dict[str, tuple[str, tuple[str, ...]]] = {}
 
     def __getitem__(self, name: str) -> tuple[str, tuple[str, ...]]:
@@ -179,10 +180,14 @@ class Modules:
         return [module for module in replacements if module != name and module not in self.blacklist]
 
     @cached_property
-    def _alias_text(self) -> str:
+    def _alias_text(self) -> bytes | mmap.mmap:
         own = "".join(f"\nalias {pattern} {name}" for pattern, name in self.own_aliases)
-        text = self._text("modules.alias")
-        return text if text.startswith("#") and not own else f"{own}\n{text}"  # it is a megabyte: not copied in vain
+        path = self.directory / "modules.alias"
+        if not own and path.is_file():
+            with path.open("rb") as table:
+                if table.read(1) == b"#":  # depmod's, which it replaces by a rename: a megabyte that need not be copied
+                    return mmap.mmap(table.fileno(), 0, access=mmap.ACCESS_READ)
+        return f"{own}\n{self._text(path.name)}".encode()
 
     def _plain_alias(self, name: str) -> list[str]:
         """Return the modules of an alias without wildcards; a search in the text is faster than parsing it once."""
@@ -207,8 +212,9 @@ class Modules:
         bus, _, key = start.partition(":")
         same_bus = rf"{re.escape(bus)}:(?:{re.escape(key)}|[^\s*?\[]{{0,{len(key)}}}[*?\[])\S*"
         any_bus = r"[^\s:*?\[]*[*?\[]\S*"  # such as dmi*:
-        for line in re.finditer(rf"\nalias ({same_bus}|{any_bus})[ \t]+(\S+)", self._alias_text):
-            yield line[1], normalize_module_name(line[2])
+        line = rf"\nalias ({same_bus}|{any_bus})[ \t]+(\S+)".encode("utf-8", "replace")
+        for pattern, module in re.findall(line, self._alias_text):
+            yield pattern.decode("utf-8", "replace"), normalize_module_name(module.decode("utf-8", "replace"))
 
     @cached_property
     def auxiliary_drivers(self) -> dict[str, tuple[str, ...]]:
@@ -322,10 +328,10 @@ class Modules:
         return self.information(name)
 
     def _aliases_of(self, name: str) -> Iterator[str]:
-        text, end = self._alias_text, f" {name}\n"
+        text, end = self._alias_text, f" {name}\n".encode()
         at = text.find(end)
         while at >= 0:
-            yield text[text.rfind(" ", 0, at) + 1 : at]
+            yield text[text.rfind(b" ", 0, at) + 1 : at].decode("utf-8", "replace")
             at = text.find(end, at + 1)
 
     def information(self, name: str) -> dict[str, list[str]]:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,18 @@ def test_a_name_is_found_by_module_alias_modalias_or_as_builtin(tables: Modules)
     assert tables.find("af_packet") == ModuleMatch((), builtin=True)
     assert tables.find("virtio-pci-xyz") == ModuleMatch((), builtin=True)
     assert tables.find("nosuch") is None
+
+
+def test_depmods_table_of_aliases_is_searched_without_a_copy(tables: Modules) -> None:
+    path = tables.directory / "modules.alias"
+    path.write_text("# Aliases\n" + "alias usb:v1* low\n" * 20_000 + path.read_text())
+    tracemalloc.start()
+    try:
+        assert tables.find("crc32") == ModuleMatch(("crc32_generic",))
+        assert tables.find("pci:v000010ECd00008168sv1sd2bc02sc00i00") == ModuleMatch(("r8169",))
+        assert tracemalloc.get_traced_memory()[1] < path.stat().st_size / 2
+    finally:
+        tracemalloc.stop()
 
 
 def test_an_alias_comes_before_what_is_built_in(tables: Modules) -> None:
