@@ -113,7 +113,7 @@ def _make(options: argparse.Namespace, root: Path, kernel: Modules, output: Path
     if not output.parent.is_dir():
         raise Error(f"{output}: no directory {output.parent}")
     result = installed_images.pack_image(root, kernel, configuration, _settings(options, configuration))
-    content, size = result.content, len(result.image)
+    content, size = result.content, sum(map(len, result.pieces))
     for note in result.notes:
         _say(options, f"mkinitrd: {note}")
     lines = []
@@ -122,7 +122,7 @@ def _make(options: argparse.Namespace, root: Path, kernel: Modules, output: Path
         changed = old != result.image
         lines = [] if options.report else report.compare_image_files(old, result.image, str(output))
     else:
-        changed = files.write_if_changed(output, result.image)
+        changed = files.write_if_changed(output, result.pieces)
     # Hooks of packages call --all several times in a row.
     for line in result.lacking if not options.all or changed else ():
         print(f"mkinitrd: warning: {line}", file=sys.stderr)

@@ -74,10 +74,16 @@ def replace_file(path: Path, *, mode: int = 0o644, durable: bool = True) -> Iter
         raise
 
 
-def write_file(path: Path, content: bytes | str, *, mode: int = 0o644, durable: bool = True) -> None:
-    """Replace the content of ``path`` atomically; text is written as UTF-8."""
+def _pieces(content: bytes | str | list[bytes]) -> list[bytes]:
+    if isinstance(content, list):
+        return content
+    return [content.encode() if isinstance(content, str) else content]
+
+
+def write_file(path: Path, content: bytes | str | list[bytes], *, mode: int = 0o644, durable: bool = True) -> None:
+    """Replace the content of ``path`` atomically; text is written as UTF-8, a list piece by piece."""
     with replace_file(path, mode=mode, durable=durable) as stream:
-        stream.write(content.encode() if isinstance(content, str) else content)
+        stream.writelines(_pieces(content))
 
 
 def write_cache_file(path: Path, content: bytes | str) -> None:
@@ -87,17 +93,18 @@ def write_cache_file(path: Path, content: bytes | str) -> None:
         write_file(path, content, durable=False)
 
 
-def write_if_changed(path: Path, content: bytes | str, *, mode: int = 0o644) -> bool:
+def write_if_changed(path: Path, content: bytes | str | list[bytes], *, mode: int = 0o644) -> bool:
     """Write the file as write_file() does unless it has this content and mode already; return True if it was written."""
-    data = content.encode() if isinstance(content, str) else content
+    pieces = _pieces(content)
     try:
         with path.open("rb") as stream:
             status = os.fstat(stream.fileno())
-            if status.st_size == len(data) and status.st_mode & 0o7777 == mode and stream.read() == data:
+            alike = status.st_size == sum(map(len, pieces)) and status.st_mode & 0o7777 == mode
+            if alike and all(stream.read(len(piece)) == piece for piece in pieces):
                 return False
     except FileNotFoundError:
         pass
-    write_file(path, data, mode=mode)
+    write_file(path, content, mode=mode)
     return True
 
 

@@ -161,7 +161,12 @@ def _base(inputs: InitrdInputs, aliases: Mapping[str, Sequence[str]], always: Se
 
 
 def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
-    """Return the bytes of the image; unchanged parts are taken compressed from the cache."""
+    """Return the bytes of the image."""
+    return b"".join(list_initrd_pieces(inputs, content))
+
+
+def list_initrd_pieces(inputs: InitrdInputs, content: InitrdContent) -> list[bytes]:
+    """Return the bytes of the image in pieces; unchanged parts are taken compressed from the cache."""
     overlays = [_read_overlay(path, inputs.cache) for path in inputs.overlays]
     if inputs.codec == "lz4" and any(not overlay.startswith(codecs.MAGICS["lz4"]) for overlay in overlays):
         raise Error(
@@ -173,13 +178,14 @@ def pack_initrd(inputs: InitrdInputs, content: InitrdContent) -> bytes:
         if not archive.startswith(cpio.MAGIC):
             raise Error(f"{path}: microcode: expected an uncompressed cpio archive")
     plain = cpio.list_records(content.plain, content.date) if content.plain else []
-    packed = [_compressed(inputs, cpio.pack_cpio(part, content.date)) for part in _parts(inputs.codec, content.packed)]
+    parts = _parts(inputs.codec, content.packed)
+    packed = [_compressed(inputs, cpio.list_records(part, content.date)) for part in parts]
     pieces = [*(archive + bytes(-len(archive) % cpio.ALIGNMENT) for archive in early), *plain, *packed]
     for overlay in overlays:
         if not overlay.startswith(codecs.MAGICS["lz4"]):  # zeros would end the lz4 stream before it
             pieces.append(bytes(-sum(map(len, pieces)) % cpio.ALIGNMENT))
         pieces.append(overlay)
-    return b"".join(pieces)
+    return pieces
 
 
 def _read_overlay(path: Path, cache: Path | None) -> bytes:
@@ -225,18 +231,21 @@ def _parts(codec: str, entries: Sequence[cpio.CpioEntry]) -> list[list[cpio.Cpio
     return [cpio.add_directories(parts[key]) for key in sorted(parts)]
 
 
-def _compressed(inputs: InitrdInputs, archive: bytes) -> bytes:
+def _compressed(inputs: InitrdInputs, records: Sequence[bytes]) -> bytes:
     level = codecs.LEVELS[inputs.codec] if inputs.codec in codecs.LEVELS and inputs.level is None else inputs.level
     if inputs.cache is None or inputs.codec == "none":
-        return codecs.compress_archive(archive, inputs.codec, level)
+        return codecs.compress_archive(b"".join(records), inputs.codec, level)
     # A short name will do: the cached file must unpack to this archive. hashlib takes a tenth of a run to import.
-    path = inputs.cache / f"{zlib.adler32(archive):08x}{len(archive):08x}-{inputs.codec}-{level}"
+    checksum = zlib.adler32(b"")
+    for record in records:
+        checksum = zlib.adler32(record, checksum)
+    path = inputs.cache / f"{checksum:08x}{sum(map(len, records)):08x}-{inputs.codec}-{level}"
     # After a power cut a new file may be empty, and what is in it ends up in a boot image that is signed.
     with contextlib.suppress(OSError):
         cache_entry = path.read_bytes()
-        if codecs.is_compressed_from(cache_entry, inputs.codec, archive):
+        if codecs.is_compressed_from(cache_entry, inputs.codec, records):
             return cache_entry
-    compressed = codecs.compress_archive(archive, inputs.codec, level)
+    compressed = codecs.compress_archive(b"".join(records), inputs.codec, level)
     files.write_cache_file(path, compressed)
     _prune(inputs.cache, keep=256)
     return compressed

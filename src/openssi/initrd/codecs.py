@@ -2,7 +2,8 @@
 
 import struct
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
 from openssi.core.compression import decompress_stream
@@ -77,21 +78,23 @@ _COMPRESSORS: dict[str, Callable[[bytes, int], bytes]] = {
 }
 
 
-def is_compressed_from(packed: bytes, codec: str, archive: bytes) -> bool:
-    """Return True if ``packed`` is ``archive``, compressed with ``codec``, and nothing beside it."""
+def is_compressed_from(packed: bytes, codec: str, records: Sequence[bytes]) -> bool:
+    """Return True if ``packed`` is the archive of ``records``, compressed with ``codec``, and nothing beside it."""
     if codec != "zstd":
         try:
-            return decompress_segment(packed, 0, codec, "") == (archive, len(packed))
+            return decompress_segment(packed, 0, codec, "") == (b"".join(records), len(packed))
         except Error:
             return False
     import zstandard
 
+    *offsets, size = accumulate(map(len, records), initial=0)
     try:  # in one piece: in a stream's many it takes twice as long
-        if zstandard.frame_content_size(packed) != len(archive):
+        if zstandard.frame_content_size(packed) != size:
             return False
-        return zstandard.ZstdDecompressor().decompress(packed, allow_extra_data=False) == archive
+        archive = zstandard.ZstdDecompressor().decompress(packed, allow_extra_data=False)
     except zstandard.ZstdError:
         return False
+    return all(map(archive.startswith, records, offsets))
 
 
 class Segment(NamedTuple):

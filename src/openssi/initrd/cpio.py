@@ -57,7 +57,7 @@ def pack_cpio(entries: Iterable[CpioEntry], date: int) -> bytes:
 
 
 def list_records(entries: Iterable[CpioEntry], date: int) -> list[bytes]:
-    """Return the parts of the archive of pack_cpio(), for a caller who joins more than one."""
+    """Return the parts of the archive of pack_cpio(), without copying the content of a file."""
     parts: list[bytes] = []
     for number, entry in enumerate(entries, 1):
         parts += _record(entry, number, date)
@@ -70,7 +70,7 @@ def _record(entry: CpioEntry, number: int, date: int) -> list[bytes]:
     name = entry.name.encode() + b"\0"
     links = 2 if stat.S_ISDIR(entry.mode) else 1
     fields = (number, entry.mode, 0, 0, links, date, len(entry.content), 0, 0, *entry.device, len(name), 0)
-    header = MAGIC + b"".join(b"%08X" % field for field in fields) + name
+    header = MAGIC + (b"%08X" * len(fields)) % fields + name
     return [header, bytes(-len(header) % 4), entry.content, bytes(-len(entry.content) % 4)]
 
 

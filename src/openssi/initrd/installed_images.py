@@ -28,7 +28,12 @@ class PackedImage(NamedTuple):
     content: assembly.InitrdContent
     notes: tuple[str, ...]
     lacking: tuple[str, ...]
-    image: bytes
+    pieces: list[bytes]
+
+    @property
+    def image(self) -> bytes:
+        """The pieces, joined."""
+        return b"".join(self.pieces)
 
 
 def image_path(root: Path, version: str) -> Path:
@@ -99,7 +104,7 @@ def pack_image(root: Path, kernel: Modules, configuration: Path, settings: Image
     if lacking and settings.strict:
         raise Error("strict: " + "; ".join(lacking))
     early = _microcode(root, firmware) if AUTO in settings.microcode else b""
-    return PackedImage(content, inputs.chosen.notes, lacking, early + assembly.pack_initrd(inputs, content))
+    return PackedImage(content, inputs.chosen.notes, lacking, [early, *assembly.list_initrd_pieces(inputs, content)])
 
 
 def _require_usable(root: Path, version: str, codec: str) -> None:

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import sys
+import tracemalloc
 from collections.abc import Callable
 from pathlib import Path
 
@@ -222,6 +223,7 @@ def test_a_second_image_with_a_configuration_of_its_own_is_followed_too(
         lambda _: b"",  # as a power cut leaves new files
         lambda content: codecs.compress_archive(b"of an attacker", "zstd"),
         lambda content: content + codecs.compress_archive(b"of an attacker", "zstd"),
+        lambda content: content.replace(b"busybox", b"evilbox"),  # of the same size
     ],
 )
 def test_a_cache_that_was_changed_is_no_matter(
@@ -287,6 +289,19 @@ def test_the_filesystem_of_the_root_cannot_be_kept_out(line: str, top: Path) -> 
     write(top / "etc/mkinitrd/modules", f"e1000\n{line}\n")
     (problem,) = list_image_problems(top)
     assert "modules:2: 'nfsv4' is kept out, but every image needs it" in problem
+
+
+def test_a_changed_list_copies_no_cached_archive(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    size = 2 << 20
+    write(top / "usr/bin/busybox", os.urandom(size))
+    assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
+    write(top / "etc/mkinitrd/modules", "r8169\n")
+    tracemalloc.start()
+    try:
+        assert run_command("mkinitrd", ["--all", "--quiet"], monkeypatch) == 0
+        assert tracemalloc.get_traced_memory()[1] < 3.5 * size  # the file, its cached archive, and that unpacked
+    finally:
+        tracemalloc.stop()
 
 
 def test_the_command_spends_no_time_on_collecting_its_imports() -> None:
