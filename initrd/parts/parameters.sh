@@ -23,7 +23,8 @@ read_parameters() {
         ssi.rescue) ssi_rescue=1 ;;
         init=*) init=$value ;;
         ssi.*) complain "$word: no such parameter, see mkinitrd(8)" ;;
-        ip=* | nfsroot=* | root=* | vlan=* | bond=* | ifname=* | boot=* | break | break=* | blacklist=* | rd.*)
+        ip=* | nfsroot=* | netroot=* | root=* | vlan=* | bond=* | bridge=* | team=* | ifname=* | bootdev=* | \
+            boot=* | break | break=* | blacklist=* | rd.*)
             say "$word: not for this initrd, which has ssi.ip=, ssi.server=, ssi.vlan=, ssi.mac= and ssi.root=: see mkinitrd(8)"
             ;;
         esac
