@@ -23,8 +23,8 @@ OFFERS = {
     "7": "shimx64.efi",
     "9": "shimx64.efi",
     "16+http": "http://10.1.0.1:338/shimx64.efi",
-    "0+ipxe": "ipxe/boot.ipxe",
-    "7+ipxe": "ipxe/boot.ipxe",
+    "0+ipxe": "ipxe/boot.ipxe+no-pxedhcp",
+    "7+ipxe": "ipxe/boot.ipxe+no-pxedhcp",
     # IANA's list: UEFI of 32-bit x86, 32-bit ARM, arm64, the same by HTTP, and of 64-bit RISC-V
     **dict.fromkeys(("6", "10", "11", "11+ipxe", "15+http", "19+http", "27"), dhcp.NO_LOADER),
 }

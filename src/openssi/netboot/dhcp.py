@@ -111,6 +111,8 @@ def _selection(boot_network: Network, platform: Architecture, bios: str, ipxe: b
     if ipxe:
         # By TFTP, which is always available; the script itself fetches the kernel by HTTP where that works.
         lines.append(f"dhcp-boot=tag:ipxe,tag:!foreign,{IPXE_SCRIPT}")
+        # ipxe.no-pxedhcp: otherwise it waits two seconds or more for the offer of a ProxyDHCP server.
+        lines.append("dhcp-option=tag:ipxe,tag:!foreign,encap:175,176,1b")
     for client in platform.clients:
         if client.http and not boot_network.http:
             continue

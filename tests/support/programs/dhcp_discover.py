@@ -1,7 +1,7 @@
 """Plays network cards behind the tap t0: dhcp_discover.py KIND... prints the boot file that each kind is offered, then waits for its end.
 
 A KIND is the client's architecture by DHCP option 93, or ``-`` for none; with ``+ipxe`` it sends iPXE's option, with ``+http`` the
-vendor class of UEFI's HTTP client.
+vendor class of UEFI's HTTP client. ``+no-pxedhcp`` after a boot file: iPXE is told not to wait for a ProxyDHCP server.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def discover(kind: str, transaction: int) -> bytes:
     """Return the Ethernet frame of a DHCPDISCOVER that wants a broadcast answer (RFC 2131, RFC 4578)."""
     number, _, more = kind.partition("+")
     architecture = b"" if number == "-" else b"\x5d\x02" + struct.pack(">H", int(number))
-    options = b"\x35\x01\x01\x37\x02\x42\x43" + architecture + _MORE[more] + bytes([_END])
+    options = b"\x35\x01\x01\x37\x03\x42\x43\xaf" + architecture + _MORE[more] + bytes([_END])
     message = struct.pack(">BBBBIHH", 1, 1, 6, 0, transaction, 0, 0x8000) + bytes(16) + _MAC.ljust(208, b"\0")
     message += b"\x63\x82\x53\x63" + options
     udp = struct.pack(">HHHH", 68, 67, 8 + len(message), 0) + message
@@ -47,7 +47,8 @@ def boot_file(frame: bytes, transaction: int) -> str | None:
         size = message[place + 1]
         options[message[place]] = message[place + 2 : place + 2 + size]
         place += 2 + size
-    return (options.get(67) or message[108:236]).split(b"\0")[0].decode()
+    name = (options.get(67) or message[108:236]).split(b"\0")[0].decode()
+    return name + ("+no-pxedhcp" if options.get(175, b"").startswith(b"\xb0\x01\x01") else "")
 
 
 def main(kinds: list[str]) -> None:
