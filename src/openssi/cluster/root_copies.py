@@ -72,10 +72,23 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
             )
         copies = [copy for copy in copies if copy.filesystem != volume.filesystem or (running and copy.node == first)]
         copies += _run_mirror_disks(cluster, settings, volume)
+        _require_filesystem(volume, first)
     try:
         return replace(settings, copies=tuple(copies))
     except ValueError as problem:
         raise Error(f"--copy: {str(problem).partition(': ')[2]}", hint="see README.drbd") from None
+
+
+def _require_filesystem(volume: _Volume, first: int) -> None:
+    """Raise Error if node ``first`` has mounted another filesystem than /etc/fstab names: without DRBD it would mount that one again."""
+    if volume.filesystem and first in volume.places:
+        disk = volume.places[first][0]
+        uuid = _ask(first, ["blkid", "--probe", "--match-tag", "UUID", "--output", "value", disk])[-1:]
+        if uuid != [volume.filesystem.removeprefix("UUID=")]:
+            raise Error(
+                f"--copy: {disk} of node {first}: expected {volume.filesystem}, which /etc/fstab has for {volume.point}",
+                hint="mount that filesystem, or correct the line",
+            )
 
 
 def _parse_volumes(cluster: Cluster, texts: Sequence[str]) -> list[_Volume]:

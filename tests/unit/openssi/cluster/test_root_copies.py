@@ -53,6 +53,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
                 text = "4000"
             case [_, "/lib/failover/mirror", "reconnect", _]:
                 text = ""
+            case ["blkid", *_, disk]:
+                text = disk[7]
             case ["blockdev", *_]:
                 text = "4096"
             case [_, kind, disk, metadata, size, *_] if kind in ("/", "/srv", "empty"):
@@ -129,6 +131,12 @@ def test_a_further_filesystem_is_a_further_volume_and_is_mounted_by_that(cluster
     (cluster.root / "etc/fstab").write_text("")
     with pytest.raises(Error, match="expected a line with chard for UUID=d"):
         moved_filesystems.list_moved(cluster, cluster.nodes, settings)
+
+
+@pytest.mark.usefixtures("asked")
+def test_another_filesystem_than_that_of_fstab_gets_no_copy(cluster: Cluster) -> None:
+    with pytest.raises(Error, match="/dev/sdf1 of node 1: expected UUID=d, which /etc/fstab has for /srv"):
+        root_copies.find_copies(cluster, SHARED, [*BOTH, "/srv=1:/dev/sdf1:/dev/sdf2", FURTHER[1]])
 
 
 @pytest.mark.usefixtures("asked")
