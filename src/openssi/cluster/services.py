@@ -34,17 +34,38 @@ class ServiceRule:
         return self.scope == "every" or str(number) in self.scope.split(":")
 
 
+def _add_suffix(text: str) -> str:
+    # A dot may be part of a name: php8.4-fpm
+    return text if text.rpartition(".")[2].isalpha() and "." in text else f"{text}.service"
+
+
 def check_unit(text: str) -> str:
     """Return ``text`` as the name of a unit, with ``.service`` added when it has no suffix; Error when it is invalid."""
-    # A dot may be part of a name: php8.4-fpm
-    name = text if text.rpartition(".")[2].isalpha() and "." in text else f"{text}.service"
+    name = _add_suffix(text)
     if not _UNIT.fullmatch(name):
         raise Error(f"unit '{text}': expected a name such as cron.service")
     return name
 
 
+def _has_unit_file(root: Path, unit: str) -> bool:
+    names = (unit, re.sub(r"@.*\.", "@.", unit))
+    tops = ("etc", "usr/local/lib", "usr/lib")
+    return any((root / top / "systemd/system" / name).exists() for top in tops for name in names)
+
+
+def _has_script(root: Path, prefix: str, unit: str) -> bool:
+    return any(any(root.glob(f"{prefix}{unit.removesuffix('.service')}{end}")) for end in ("", ".sh"))
+
+
+def is_installed(root: Path, unit: str) -> bool:
+    """Return True if the tree ``root`` has a file for ``unit``: its own, its template, or an init script."""
+    return _has_unit_file(root, unit) or _has_script(root, "etc/init.d/", unit)
+
+
 def is_enabled(root: Path, unit: str) -> bool:
-    """Return True if another unit of the tree ``root`` wants or requires ``unit`` by a link, as systemctl enable makes them."""
+    """Return True if the tree ``root`` has a link that starts ``unit``, as systemctl enable makes them."""
+    if _has_script(root, "etc/rc[2-5].d/S??", unit) and not _has_unit_file(root, unit):
+        return True
     directories = (f"{top}/systemd/system/*.{kind}" for top in ("etc", "usr/lib") for kind in ("wants", "requires"))
     return any((directory / unit).is_symlink() for pattern in directories for directory in root.glob(pattern))
 
@@ -98,7 +119,7 @@ def _load(root: Path, *names: str) -> dict[str, ServiceRule]:
 
 def put_rule(text: str, unit: str, scope: str | None) -> str:
     """Return the administrator's file ``text`` with the line of ``unit`` set to ``scope``, or without it when None."""
-    lines = [line for line in text.splitlines() if line.split()[:1] != [unit]]
+    lines = [line for line in text.splitlines() if unit not in map(_add_suffix, line.split()[:1])]
     if scope is not None:
         lines.append(f"{unit} {scope}")
     return "".join(f"{line}\n" for line in lines)

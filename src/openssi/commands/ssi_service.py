@@ -16,7 +16,7 @@ from openssi.cluster import (
     remote_commands,
     services,
 )
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run
 from openssi.core.errors import Error
@@ -78,6 +78,8 @@ def main(argv: Sequence[str]) -> int:
         services.change_rule(root, name, scope)
     rule = services.load_services(root).get(name)
     print(f"{name}: {rule.scope if rule else _NO_RULE}")
+    if scope and not services.is_installed(root, name):  # no error: a rule may come before its package
+        print_warning(f"{name}: no unit file is installed (if it is misspelt: ssi-service reset {name})")
     if options.now:
         return apply_rule(root, name, rule)
     print("The nodes follow when they boot next; with --now at once.")

@@ -52,6 +52,34 @@ def test_a_node_boots_into_what_the_policy_gives_it(tree: Path, tmp_path: Path) 
     )
 
 
+@pytest.mark.parametrize(
+    ("unit", "path"),
+    [
+        ("own.service", "usr/local/lib/systemd/system/own.service"),
+        ("old.service", "etc/init.d/old"),
+        ("old.service", "etc/init.d/old.sh"),
+        ("one@a.service", "etc/systemd/system/one@a.service"),
+        ("any@a.service", "usr/lib/systemd/system/any@.service"),
+    ],
+)
+def test_a_unit_starts_wherever_its_file_is(tree: Path, tmp_path: Path, unit: str, path: str) -> None:
+    policy(tree, "")
+    (tree / services.OWN).write_text(f"{unit} every\nmissing.service every\n")
+    (tree / path).parent.mkdir(parents=True, exist_ok=True)
+    (tree / path).touch(0o755)
+    as_node(tree, 2, "node")
+    assert generate(tree, tmp_path)[0] == {unit}
+    assert services.is_installed(tree, unit)
+
+
+def test_a_line_without_a_suffix_is_about_the_service_as_ssi_service_lists_it(tree: Path, tmp_path: Path) -> None:
+    own = "cron every\nphp8.4-fpm 3\n"
+    policy(tree, "cron.service once\n", own)
+    as_node(tree, 2, "node")
+    assert generate(tree, tmp_path)[:2] == ({"cron.service"}, {"php8.4-fpm.service"})
+    assert services.put_rule(own, "cron.service", None) == "php8.4-fpm 3\n"
+
+
 def test_daemons_may_wait_for_the_root_as_long_as_it_is_away(tree: Path, tmp_path: Path) -> None:
     as_node(tree, 2, "node")
     generate(tree, tmp_path)
@@ -84,6 +112,31 @@ def test_with_root_failover_the_init_node_boots_as_the_others_and_runs_what_runs
     assert generate(tree, tmp_path / "init") == (started, masked, target)
     assert "/cluster/etc/chrony-init.conf:" in (tmp_path / "init/normal/chrony.service.d/openssi.conf").read_text()
     assert (tmp_path / "init/normal/openssi-role-init").exists()  # follow-root waits for it
+
+
+def test_an_enabled_init_script_runs_where_the_root_is_served(tree: Path, tmp_path: Path) -> None:
+    policy(tree, "")
+    (tree / services.OWN).write_text("moved.service 2\n")
+    (tree / "etc/init.d").mkdir()
+    (tree / "usr/lib/systemd/system/native.service").touch()  # and not enabled
+    for link in ("rc2.d/S01old", "rc3.d/S01older.sh", "rc2.d/K01off", "rc2.d/S01native", "rc2.d/S01moved"):
+        path = tree / "etc" / link
+        path.parent.mkdir(exist_ok=True)
+        path.symlink_to(f"../init.d/{path.name[3:]}")
+        path.touch(0o755)
+    (tree / "run/ssi/failover").touch()
+    as_node(tree, 1, "init")
+    assert generate(tree, tmp_path)[0] == {"old.service", "older.service"}
+    names = ("old", "older", "off", "native")
+    assert [name for name in names if services.is_enabled(tree, f"{name}.service")] == ["old", "older"]
+
+
+def test_the_link_of_a_masked_unit_leads_to_its_mask(tree: Path, tmp_path: Path) -> None:
+    policy(tree, POLICY)
+    (tree / "etc/systemd/system/x.service").symlink_to("/dev/null")
+    as_node(tree, 2, "node")
+    generate(tree, tmp_path)
+    assert (tmp_path / "normal/openssi-node.target.wants/x.service").readlink() == Path("/etc/systemd/system/x.service")
 
 
 def test_a_machine_that_is_no_node_is_left_alone(tree: Path, tmp_path: Path) -> None:

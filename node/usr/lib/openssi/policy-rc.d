@@ -4,7 +4,7 @@
 read -r role 2>/dev/null </run/ssi/role || exit 104
 [ "$role" = node ] || exit 104
 case $1 in --*) exit 104 ;; esac
-unit=$1
-case $unit in *.*) ;; *) unit=$unit.service ;; esac
-[ -e "/run/systemd/generator/openssi-node.target.wants/$unit" ] && exit 104
+for unit in "$1" "$1.service"; do
+    [ -e "/run/systemd/generator/openssi-node.target.wants/$unit" ] && exit 104
+done
 exit 101

@@ -17,7 +17,8 @@ from openssi.cvip import port_weights
 @pytest.fixture
 def calls(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The calls of systemctl that change a unit; node 1 cannot stop bad.service, and mariadb.service runs there."""
-    assert cluster_tree.is_dir()
+    (cluster_tree / "etc/init.d").mkdir()
+    (cluster_tree / "etc/init.d/bad").touch()
     made: list[str] = []
 
     def run_on_node(number: int, argv: list[str], **_: object) -> NodeResult:
@@ -41,6 +42,12 @@ def test_a_unit_is_stopped_everywhere_before_it_starts(
 ) -> None:
     assert invoke(monkeypatch, ssi_service, "set", "mariadb", scope, "--now") == 0
     assert calls == expected
+
+
+@pytest.mark.usefixtures("calls")
+def test_a_misspelt_unit_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    assert invoke(monkeypatch, ssi_service, "set", "marladb", "every") == 0
+    assert capsys.readouterr().err.startswith("warning: marladb.service: no unit file is installed")
 
 
 def test_a_unit_that_may_still_run_is_started_nowhere(
