@@ -118,7 +118,7 @@ def error_of(words: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int,
         ("test --only foo", "--only foo: expected one of unit, integration, boot, failover"),
         ("fuzz --times 0", "--times 0: expected a number from 1 on"),
         ("fuzz --seed -1", "--seed -1: expected a number from 0 on"),
-        ("bench foo", "bench: 'foo': expected one of repo, netboot, initrd, cluster"),
+        ("bench foo", "bench: 'foo': expected one of repo, netboot, node-boot, initrd, cluster"),
     ],
 )
 def test_wrong_input_is_one_line(checkout: Path, capsys: pytest.CaptureFixture[str], words: str, error: str) -> None:

@@ -45,6 +45,7 @@ def measure_cvip(project: Project) -> list[BenchRow]:
     An emulated machine counts 1 ns for each instruction, so that a busy host is not measured.
     """
     clock = ["-icount", "shift=0"] if find_accelerator() == "tcg" else []
+    project.say("the CVIP: measuring in a virtual machine; without KVM this can take an hour")
     kernel = qualified_kernels.fetch_kernel(project)
     packages = disk_image.debian_dependencies(project.root / "debian/control", ["openssi-cvip"])
     with (

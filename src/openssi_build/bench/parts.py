@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from openssi.core.errors import Error
-from openssi_build.bench import cluster_speed, failover_speed, initrd_speed, netboot_speed, repository_speed
+from openssi_build.bench import (
+    cluster_speed,
+    failover_speed,
+    initrd_speed,
+    netboot_speed,
+    node_boot_speed,
+    repository_speed,
+)
 from openssi_build.project import Project
 
 
@@ -14,6 +21,7 @@ def run_bench(project: Project, part: str, *, packages: int, times: int) -> None
             project.root, project.out / "bench", packages=packages, times=times
         ),
         "netboot": lambda: netboot_speed.bench_netboot(project, times=times),
+        "node-boot": lambda: node_boot_speed.bench_node_boot(project, times=times),
         "initrd": lambda: initrd_speed.bench_initrd(project, times=times),
         "cluster": lambda: cluster_speed.bench_cluster(project),
         "failover": lambda: failover_speed.bench_failover(project),
