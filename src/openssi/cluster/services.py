@@ -5,6 +5,7 @@ openssi-generator reads the same two files when a node boots; this module is for
 
 from __future__ import annotations
 
+import os
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,18 +54,19 @@ def _has_unit_file(root: Path, unit: str) -> bool:
     return any((root / top / "systemd/system" / name).exists() for top in tops for name in names)
 
 
-def _has_script(root: Path, prefix: str, unit: str) -> bool:
-    return any(any(root.glob(f"{prefix}{unit.removesuffix('.service')}{end}")) for end in ("", ".sh"))
+def _list_scripts(root: Path, prefix: str, unit: str) -> list[Path]:
+    return [path for end in ("", ".sh") for path in root.glob(f"{prefix}{unit.removesuffix('.service')}{end}")]
 
 
 def is_installed(root: Path, unit: str) -> bool:
-    """Return True if the tree ``root`` has a file for ``unit``: its own, its template, or an init script."""
-    return _has_unit_file(root, unit) or _has_script(root, "etc/init.d/", unit)
+    """Return True if the tree ``root`` has a file for ``unit``: its own, its template, or an executable init script."""
+    scripts = _list_scripts(root, "etc/init.d/", unit)
+    return _has_unit_file(root, unit) or any(os.access(path, os.X_OK) for path in scripts)
 
 
 def is_enabled(root: Path, unit: str) -> bool:
     """Return True if the tree ``root`` has a link that starts ``unit``, as systemctl enable makes them."""
-    if _has_script(root, "etc/rc[2-5].d/S??", unit) and not _has_unit_file(root, unit):
+    if _list_scripts(root, "etc/rc[2-5].d/S??", unit) and not _has_unit_file(root, unit):
         return True
     directories = (f"{top}/systemd/system/*.{kind}" for top in ("etc", "usr/lib") for kind in ("wants", "requires"))
     return any((directory / unit).is_symlink() for pattern in directories for directory in root.glob(pattern))

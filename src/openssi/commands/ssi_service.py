@@ -73,13 +73,13 @@ def main(argv: Sequence[str]) -> int:
     scope = _scope(root, options.scope, options.exclude) if options.action == "set" else None
     if options.dry_run:
         _print_difference(root, name, scope, now=options.now)
+        _warn_of_missing_unit(root, name, scope)
         return 0
     with configuration.lock_cluster(root):
         services.change_rule(root, name, scope)
     rule = services.load_services(root).get(name)
     print(f"{name}: {rule.scope if rule else _NO_RULE}")
-    if scope and not services.is_installed(root, name):  # no error: a rule may come before its package
-        print_warning(f"{name}: no unit file is installed (if it is misspelt: ssi-service reset {name})")
+    _warn_of_missing_unit(root, name, scope)
     if options.now:
         return apply_rule(root, name, rule)
     print("The nodes follow when they boot next; with --now at once.")
@@ -201,6 +201,13 @@ def _run_systemctl(number: int, verb: str, name: str) -> bool:
             print(f"ssi-service: node {number}: {text}", file=sys.stderr)
             return False
     return True
+
+
+def _warn_of_missing_unit(root: Path, name: str, scope: str | None) -> None:
+    if scope and not services.is_installed(root, name):  # no error: a rule may come before its package
+        print_warning(
+            f"{name}: no unit file is installed, nor an executable init script (if it is misspelt: ssi-service reset {name})"
+        )
 
 
 def _warn_of_running_unit(root: Path, name: str, rule: services.ServiceRule | None) -> None:

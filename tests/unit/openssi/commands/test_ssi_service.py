@@ -18,7 +18,8 @@ from openssi.cvip import port_weights
 def calls(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The calls of systemctl that change a unit; node 1 cannot stop bad.service, and mariadb.service runs there."""
     (cluster_tree / "etc/init.d").mkdir()
-    (cluster_tree / "etc/init.d/bad").touch()
+    (cluster_tree / "etc/init.d/bad").touch(mode=0o755)
+    (cluster_tree / "etc/init.d/unexecutable").touch()
     made: list[str] = []
 
     def run_on_node(number: int, argv: list[str], **_: object) -> NodeResult:
@@ -45,9 +46,12 @@ def test_a_unit_is_stopped_everywhere_before_it_starts(
 
 
 @pytest.mark.usefixtures("calls")
-def test_a_misspelt_unit_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    assert invoke(monkeypatch, ssi_service, "set", "marladb", "every") == 0
-    assert capsys.readouterr().err.startswith("warning: marladb.service: no unit file is installed")
+@pytest.mark.parametrize(("unit", "options"), [("marladb", []), ("marladb", ["--dry-run"]), ("unexecutable", [])])
+def test_a_unit_that_cannot_start_is_named(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], unit: str, options: list[str]
+) -> None:
+    assert invoke(monkeypatch, ssi_service, "set", unit, "every", *options) == 0
+    assert capsys.readouterr().err.startswith(f"warning: {unit}.service: no unit file is installed")
 
 
 def test_a_unit_that_may_still_run_is_started_nowhere(
