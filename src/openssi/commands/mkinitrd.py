@@ -119,8 +119,9 @@ def _make(options: argparse.Namespace, root: Path, kernel: Modules, output: Path
     lines = []
     if options.dry_run:
         old = output.read_bytes() if output.exists() else b""
-        changed = old != result.image
-        lines = [] if options.report else report.compare_image_files(old, result.image, str(output))
+        new = result.image
+        changed = old != new
+        lines = [] if options.report else report.compare_image_files(old, new, str(output))
     else:
         changed = files.write_if_changed(output, result.pieces)
     # Hooks of packages call --all several times in a row.
