@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import statistics
 import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -109,7 +110,7 @@ def bench_initrd(project: Project, *, times: int = 3) -> bool:
     ):
         peers = _Peers(chroot, kernel.abi)
         _furnish(project, chroot, kernel)
-        rows = [*_builds(peers, times), *_boots(peers, kernel, Path(scratch))]
+        rows = [*_builds(peers, times), *_boots(peers, kernel, Path(scratch), times)]
     print_rows("initrd: processor seconds (without entering the chroot), bytes, MiB", rows)
     return all(row.met for row in rows)
 
@@ -200,17 +201,16 @@ def _peak(peers: _Peers) -> float:
     return int(match[1]) / 1024
 
 
-def _boots(peers: _Peers, kernel: qualified_kernels.QualifiedKernel, directory: Path) -> list[BenchRow]:
+def _boots(peers: _Peers, kernel: qualified_kernels.QualifiedKernel, directory: Path, times: int) -> list[BenchRow]:
     """Boot both images by iPXE over TFTP to a lease; the processor time of qemu from iPXE's hand-over on."""
     shutil.copy(kernel.vmlinuz, directory / "vmlinuz")
     ours = "ssi.node=1 ssi.server=192.0.2.1"
     theirs = "boot=nfs ip=dhcp root=/dev/nfs nfsroot=192.0.2.1:/"
-    cost = {
-        "ours": _boot(peers, directory, "ours.img", ours, r"interconnect up: \S+"),
-        "theirs": _boot(peers, directory, "mkinitramfs.img", theirs, r"IP-Config: \S+ complete"),
-    }
+    sides = [("ours.img", ours, r"interconnect up: \S+"), ("mkinitramfs.img", theirs, r"IP-Config: \S+ complete")]
+    costs = [_boot(peers, directory, *side) for side in sides * times]
+    our_cost, their_cost = (statistics.median(costs[turn::2]) for turn in (0, 1))
     return [
-        BenchRow("iPXE to DHCP lease", cost["ours"], "mkinitramfs list, zstd", cost["theirs"], "s", 0.4),
+        BenchRow("iPXE to DHCP lease", our_cost, "mkinitramfs list, zstd", their_cost, "s", 0.4),
         BenchRow("four cards, cable in the last", _four_cards(peers, directory), "limit", 12, "s", 1),
     ]
 
