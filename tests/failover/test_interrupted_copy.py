@@ -53,7 +53,7 @@ def test_the_node_with_the_complete_copy_keeps_its_memory(project: Project, tmp_
         small_members.make_root(project, debian.path, tmp_path)
         disks = {number: empty(tmp_path / f"disk{number}.img", DISK_MIB * small_members.MIB) for number in (1, 2)}
         members = small_members.make_members(project, debian.path, settings, lab, disks, [failover.MIRROR_DRIVER])
-        members = members.with_hook(debian.path, "failover", _PLAY)
+        members = members.with_hook("failover", _PLAY)
         source, _ = (members.start(number) for number in disks)
         source.wait("COPIED", PATIENCE_S)
     available_mib = [int(kib) // 1024 for kib in re.findall(r"MemAvailable: +(\d+) kB", source.text)]

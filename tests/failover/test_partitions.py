@@ -70,11 +70,11 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         boards = start_boards(debian, lab, stack) if fence == "board" else ""
         disk = small_members.make_root(project, debian.path, tmp_path)
         settings = replace(SETTINGS, reserve_disk=fence == "disk")
-        drivers = disk_array.DRIVERS if settings.reserve_disk else ()
+        drivers = disk_array.prepare_login(tmp_path / "root") if settings.reserve_disk else ()
         members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}, drivers, boards)
         members = replace(members, netdev=switch.netdev)
         if settings.reserve_disk:
-            members = stack.enter_context(disk_array.run_disk_array(debian.path, members))
+            members = stack.enter_context(disk_array.run_disk_array(members))
         watch = Watch(members)
         watch.wait_for_all()
         for role in ROLES:

@@ -90,8 +90,9 @@ def test_a_reserved_disk_keeps_out_a_server_that_was_paused_and_a_kernel_that_st
     settings = FailoverSettings(f"UUID={DISK}", token_ms=10000, reserve_disk=True)
     with Lab(tmp_path, tmp_path, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
-        members = small_members.make_members(project, debian.path, settings, lab, {1: disk}, disk_array.DRIVERS)
-        with disk_array.run_disk_array(debian.path, members) as members:
+        drivers = disk_array.prepare_login(tmp_path / "root")
+        members = small_members.make_members(project, debian.path, settings, lab, {1: disk}, drivers)
+        with disk_array.run_disk_array(members) as members:
             first = join(members, 1, 2)
             server, other = lab.machines[first], lab.machines[3 - first]
             server.monitor("stop")

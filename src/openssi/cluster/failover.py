@@ -14,6 +14,7 @@ from pathlib import Path
 
 from openssi.cluster import (
     configuration,
+    disk_login,
     failover_settings,
     fstab,
     interfaces,
@@ -177,6 +178,7 @@ def list_programs(root: Path, settings: FailoverSettings) -> list[str]:
     boards = power_control.read_boards(root)
     return [
         *power_control.list_board_programs(boards),
+        *disk_login.list_login_programs(root),
         *(_WITNESS_PROGRAMS if settings.witness_host else []),
         *(["/usr/bin/sg_persist"] if settings.reserve_disk else []),
     ]
@@ -278,7 +280,7 @@ def _read_program(path: Path) -> bytes:
 
 
 def pack_secrets(root: Path) -> bytes:
-    """Return the archive with the engine's key, made once, the passwords of the management boards, and the keys for the witness."""
+    """Return the archive with the engine's key, made once, the passwords of the management boards and disks, and the keys for the witness."""
     path = root / failover_settings.KEY
     old_segments = codecs.read_segments(path.read_bytes(), str(path)) if path.exists() else ()
     keys = [entry.content for segment in old_segments for entry in segment.entries if entry.name == _AUTHKEY]
@@ -289,6 +291,8 @@ def pack_secrets(root: Path) -> bytes:
     for program in sorted({board.words[0] for board in boards if board.kind == "command"}):
         # It may have a password, too.
         entries.append(cpio.file_entry(program.strip("/"), _read_program(root / program.strip("/")), 0o500))
+    if login := disk_login.read_login_script(root):
+        entries.append(cpio.file_entry(disk_login.HOOK, login, 0o400))
     for file in sorted((root / WITNESS_KEYS).glob("*")):
         if file.name in ("cert9.db", "key4.db", "pkcs11.txt"):
             entries.append(cpio.file_entry(f"{WITNESS_KEYS}/{file.name}", file.read_bytes(), 0o400))

@@ -20,12 +20,13 @@ def find_hooks(directory: Path) -> dict[str, Path]:
             continue
         if path.parent.name not in POINTS or not path.is_file():
             raise Error(f"{path}: expected a file in {' or '.join(POINTS)}")
-        _check_syntax(path)
+        check_hook_syntax(path)
         hooks[f"{path.parent.name}/{path.name}"] = path
     return hooks
 
 
-def _check_syntax(hook: Path) -> None:
+def check_hook_syntax(hook: Path) -> None:
+    """Raise Error with the file and line if ``hook`` is no shell script."""
     from openssi.core import run  # few images have hooks
 
     code, _, err = run.run_status(["sh", "-n", hook], timeout=run.PATIENCE_S)

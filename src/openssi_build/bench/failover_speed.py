@@ -75,7 +75,8 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
         copies=profile.copies,
     )
     disk = small_members.make_root(project, debian.path, directory, pause_s=_EVERY_S)
-    disks, drivers = {1: disk, 2: disk}, [*disk_array.DRIVERS] if profile.reserve_disk else []
+    disks = {1: disk, 2: disk}
+    drivers = [*disk_array.prepare_login(directory / "root")] if profile.reserve_disk else []
     if profile.copies:
         disks = mirrored_disks.make_mirrored_disks(debian, directory, disk)
         drivers = [failover.MIRROR_DRIVER]
@@ -84,7 +85,7 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
         boards = stack.enter_context(PowerSwitch(lab.machines)).install(directory / "root", disks)
     members = small_members.make_members(project, debian.path, settings, lab, disks, drivers, boards)
     if profile.reserve_disk:
-        members = stack.enter_context(disk_array.run_disk_array(debian.path, members))
+        members = stack.enter_context(disk_array.run_disk_array(members))
     server = _start(members)
     rows = []
     if profile is PROFILES[0]:

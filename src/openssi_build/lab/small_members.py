@@ -21,7 +21,7 @@ from openssi.cluster.fstab import FstabEntry
 from openssi.core import files, run
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
-from openssi.initrd import assembly, failover_layer
+from openssi.initrd import assembly, codecs, cpio, failover_layer
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.lab.machines import TCG_ARGUMENTS, Lab, machine_mac
 from openssi_build.project import Project
@@ -163,17 +163,16 @@ class SmallMembers:
             argv += ["-netdev", "user,id=outside,ipv6=off", "-device", "virtio-net-pci,netdev=outside,romfile="]
         return self.lab.start(number, argv)
 
-    def with_hook(self, debian: Path, name: str, text: str, programs: Sequence[str] = ()) -> SmallMembers:
-        """Return these machines with the hook ``name`` before the root, and further ``programs`` of ``debian``.
+    def with_hook(self, name: str, text: str) -> SmallMembers:
+        """Return these machines with the hook ``name`` before the root.
 
         Hooks run in the order of their names; the one that starts the engine is failover.
         """
-        directory = self.lab.directory / f"hook-{name}"
-        directory.mkdir(exist_ok=True)
-        files.write_file(directory / "programs", "\n".join(["/usr/bin/flock", *programs]))  # ldd needs one
-        archive = failover_layer.pack_layer(debian, {f"lib/openssi/hooks/before-root/{name}": text}, directory)
-        files.write_file(directory / "initrd.img", self.image.read_bytes() + archive)
-        return replace(self, image=directory / "initrd.img")
+        entries = cpio.add_directories([cpio.file_entry(f"lib/openssi/hooks/before-root/{name}", text.encode())])
+        archive = codecs.compress_archive(cpio.pack_cpio(entries, date=0), "zstd")
+        image = self.lab.directory / f"initrd-{name}.img"
+        files.write_file(image, self.image.read_bytes() + archive)
+        return replace(self, image=image)
 
 
 def make_members(

@@ -1,4 +1,4 @@
-"""The drivers that a node names for root failover: that of its watchdog, before softdog."""
+"""The drivers that a node names for root failover: that of its watchdog, before softdog, and those of its disks."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.tools import ROOT
 
-from openssi.core import run
+from openssi.core import files, run
 
 PROGRAM = ROOT / "failover/system/usr/lib/openssi/failover-drivers"
 
@@ -58,3 +58,68 @@ def test_a_node_without_a_watchdog_that_we_can_load_is_told_how_to_get_one(path:
     (tmp_path / "sys" / path).mkdir(parents=True)
     status, _, error = run.run_status([PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
     assert status == 1 and b"name it in /etc/modules" in error
+
+
+SAS = "pci0/mpt3sas/host0/block/sda"
+ISCSI = "platform/host2/session1/target2:0:0/block/sdb"
+
+
+def ask_for_disk(root: Path, disk: str, *, below: Sequence[str] = (), uuid: str = "") -> tuple[int, bytes, bytes]:
+    """Run the program for the device ``disk`` of sysfs, which is made of those ``below``; a PCI device has the name of its driver."""
+    devices = root / "sys/devices"
+    for name in (disk, *below):
+        (devices / name).mkdir(parents=True)
+    for card in devices.glob("pci0/*"):
+        files.replace_symlink(card, make_directory(card / "driver") / "module")
+    path = devices / disk
+    for name in below:
+        (make_directory(path / "slaves" if uuid else path.parent) / Path(name).name).symlink_to(devices / name)
+    if uuid:
+        (make_directory(path / "dm") / "uuid").write_text(f"{uuid}\n")
+    (make_directory(root / "sys/class/block") / path.name).symlink_to(path)
+    (root / "alias").symlink_to(path.name)  # as in /dev/mapper
+    files.write_file(root / "findfs", f"#!/bin/sh\necho {root}/{'alias' if uuid else path.name}\n", mode=0o755)
+    return run.run_status([PROGRAM, "UUID=1"], env={"OPENSSI_ROOT": str(root), "PATH": f"{root}:{run.PATH}"})
+
+
+def make_directory(path: Path) -> Path:
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+@pytest.mark.parametrize(
+    ("disk", "below", "uuid", "driver"),
+    [
+        (f"{SAS}/sda1", [], "", b"mpt3sas"),
+        ("virtual/block/dm-0", [SAS], "mpath-3600", b"mpt3sas"),
+        ("virtual/nvme-subsystem/nvme-subsys0/nvme0n1", ["pci0/nvme/nvme/nvme0"], "", b"nvme"),
+        ("pci0/qla4xxx/host2/session1/target2:0:0/block/sdb", [], "", b"qla4xxx"),
+    ],
+)
+def test_a_disk_needs_the_driver_of_its_controller(
+    tmp_path: Path, disk: str, below: list[str], uuid: str, driver: bytes
+) -> None:
+    assert ask_for_disk(tmp_path, disk, below=below, uuid=uuid) == (0, driver + b"\n", b"")
+
+
+@pytest.mark.parametrize(
+    ("disk", "below", "uuid", "advice"),
+    [
+        ("virtual/block/md0/md0p1", [], "", b"expected a partition"),
+        ("virtual/block/dm-0", [SAS], "LVM-abc", b"expected a partition"),
+        (ISCSI, [], "", b"failover-login"),
+        ("virtual/block/dm-0", [ISCSI], "part1-mpath-3600", b"failover-login"),
+        ("virtual/nvme-subsystem/nvme-subsys0/nvme0n1", ["virtual/nvme-fabrics/ctl/nvme0"], "", b"failover-login"),
+    ],
+)
+def test_a_disk_that_the_boot_image_would_not_find_is_refused(
+    tmp_path: Path, disk: str, below: list[str], uuid: str, advice: bytes
+) -> None:
+    status, _, error = ask_for_disk(tmp_path, disk, below=below, uuid=uuid)
+    assert status == 1 and advice in error
+
+
+def test_a_disk_with_a_login_needs_the_driver_of_its_transport(tmp_path: Path) -> None:
+    (make_directory(tmp_path / "cluster/etc") / "failover-login").write_text("/usr/sbin/iscsistart -b\n")
+    (make_directory(tmp_path / "sys/devices/platform/host2/scsi_host/host2") / "proc_name").write_text("iscsi_tcp\n")
+    assert ask_for_disk(tmp_path, ISCSI) == (0, b"iscsi_tcp\n", b"")

@@ -1,0 +1,31 @@
+"""The administrator's commands that connect a member of root failover to network disks, such as iSCSI's: /cluster/etc/failover-login."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from openssi.core.errors import Error
+from openssi.initrd.hooks import check_hook_syntax
+
+LOGIN = Path("cluster/etc/failover-login")
+HOOK = "lib/openssi/hooks/before-root/disk-login"  # hooks run in the order of their names: failover starts the engine
+_PROGRAM = re.compile(rb"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
+_COMMENT = re.compile(rb"^\s*#.*", re.MULTILINE)
+
+
+def read_login_script(root: Path) -> bytes:
+    """Return the shell script, empty if there is none; Error if other users can read it, or its syntax is wrong."""
+    path = root / LOGIN
+    if not path.exists():
+        return b""
+    if path.stat().st_mode & 0o077:
+        raise Error(f"{path}: other users can read it, and it may have passwords", hint=f"chmod 600 {path}")
+    check_hook_syntax(path)
+    return path.read_bytes()
+
+
+def list_login_programs(root: Path) -> list[str]:
+    """Return the programs that the script names by their path; /bin of a boot image is busybox."""
+    paths = _PROGRAM.findall(_COMMENT.sub(b"", read_login_script(root)))
+    return sorted({path.decode() for path in paths})

@@ -1,0 +1,38 @@
+"""The login to network disks goes where the passwords go, and its programs into the HA layer."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from openssi.cluster import disk_login, failover
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core import files
+from openssi.core.errors import Error
+from openssi.initrd import codecs
+
+SCRIPT = b"#!/bin/sh\n# not /usr/sbin/iscsiadm\nuntil /usr/sbin/iscsistart -w secret; do /bin/sleep 1; done\n"
+
+
+def write_script(root: Path, text: bytes, mode: int = 0o600) -> None:
+    (root / disk_login.LOGIN).parent.mkdir(parents=True)
+    files.write_file(root / disk_login.LOGIN, text, mode=mode)
+
+
+def test_the_script_is_a_secret_and_its_programs_are_not(tmp_path: Path) -> None:
+    write_script(tmp_path, SCRIPT)
+    (segment,) = codecs.read_segments(failover.pack_secrets(tmp_path), "key")
+    assert [entry.content for entry in segment.entries if entry.name == disk_login.HOOK] == [SCRIPT]
+    assert failover.list_programs(tmp_path, FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a")) == [
+        "/usr/sbin/iscsistart"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "mode", "message"), [(SCRIPT, 0o644, "other users"), (b"\nfi\n", 0o600, r"login: .*2")]
+)
+def test_a_script_that_is_public_or_broken_is_refused(tmp_path: Path, text: bytes, mode: int, message: str) -> None:
+    write_script(tmp_path, text, mode)
+    with pytest.raises(Error, match=message):
+        disk_login.read_login_script(tmp_path)
