@@ -29,7 +29,7 @@ STUBS = {
     "findfs": '[ "$1" = UUID=ABCD-1234 ] && echo /dev/sda1',
     "lsblk": "case $5 in /dev/sda1) echo sda ;; /dev/sda) ;; *) exit 32 ;; esac",
     "blkid": '[ -z "$(eval echo "\\$$3")" ] || eval echo "\\$$3"',
-    "mount": 'rmdir "$4"; ln -s "$DISK" "$4"',
+    "mount": 'rmdir "$4"; ln -s "$DISK" "$4"; umask >"$DISK.umask"',
     "umount": 'rm "$1"; mkdir "$1"',
     "grub-install": 'echo "grub-install $*" >>"$LOG"; case $* in *--modules=*) exit "$LARGE" ;; esac; exit "$FAILS"',
     "mv": 'echo "mv ${2#*openssi-boot.*/}" >>"$LOG"; exec /bin/mv "$@"',
@@ -259,3 +259,9 @@ def test_bios_gets_grub_in_the_boot_record_once_with_the_modules_that_start_a_ke
     (bench.root / BIOS_GRUB / "normal.mod").write_text("newest")
     status, lines, _ = install(LARGE="1", FAILS="1")
     assert (status, lines[-1].startswith("make-bootable: /dev/sda1: grub-install: ")) == (1, True)
+
+
+def test_other_users_cannot_read_a_fat_filesystem_while_it_is_mounted(bench: Bench) -> None:
+    bench.uefi()
+    assert bench.call("--check", "/dev/sda1")[0] == 0
+    assert bench.disk.with_suffix(".umask").read_text() == "0077\n"  # mount(8), options for fat
