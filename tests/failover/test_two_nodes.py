@@ -11,6 +11,7 @@ from support.member_consoles import (
     expect_no_reset,
     find_server,
     switch_all_off,
+    type_in_layer,
     wait_for_engine,
     wait_for_more,
     wait_for_writers,
@@ -22,7 +23,7 @@ from openssi.cluster import failover
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import disk_array, mirrored_disks, small_members
-from openssi_build.lab.machines import Lab
+from openssi_build.lab.machines import Lab, machine_mac
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import DISK, MIB, NODES, SERVES, SmallMembers
 from openssi_build.project import Project
@@ -95,6 +96,7 @@ def test_a_reserved_disk_keeps_out_a_server_that_was_paused_and_a_kernel_that_st
         with disk_array.run_disk_array(members) as members:
             first = join(members, 1, 2)
             server, other = lab.machines[first], lab.machines[3 - first]
+            type_in_layer(other, f"grep -x {machine_mac(3 - first)} /run/ssi/disk-cards")
             server.monitor("stop")
             other.wait(SERVES, PATIENCE_S)
             other.wait("WRITTEN ", PATIENCE_S)

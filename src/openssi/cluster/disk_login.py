@@ -9,7 +9,7 @@ from openssi.core.errors import Error
 from openssi.initrd.hooks import check_hook_syntax
 
 LOGIN = Path("cluster/etc/failover-login")
-HOOK = "lib/openssi/hooks/before-root/disk-login"  # hooks run in the order of their names: failover starts the engine
+IN_IMAGE = "etc/failover.login"  # the hook failover runs it before the engine
 _PROGRAM = re.compile(rb"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
 _COMMENT = re.compile(rb"^\s*#.*", re.MULTILINE)
 

@@ -292,7 +292,7 @@ def pack_secrets(root: Path) -> bytes:
         # It may have a password, too.
         entries.append(cpio.file_entry(program.strip("/"), _read_program(root / program.strip("/")), 0o500))
     if login := disk_login.read_login_script(root):
-        entries.append(cpio.file_entry(disk_login.HOOK, login, 0o400))
+        entries.append(cpio.file_entry(disk_login.IN_IMAGE, login, 0o400))
     for file in sorted((root / WITNESS_KEYS).glob("*")):
         if file.name in ("cert9.db", "key4.db", "pkcs11.txt"):
             entries.append(cpio.file_entry(f"{WITNESS_KEYS}/{file.name}", file.read_bytes(), 0o400))

@@ -19,7 +19,7 @@ _NAME = "iqn.2001-01.test"
 # as in README.hardmounts
 _LOGIN = f"""
 case $ssi_node in
-1 | 2) /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a 10.10.0.{_NUMBER} ;;
+1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a 10.10.0.{_NUMBER}; do sleep 5; done ;;
 esac
 """
 _HOOK = f"""

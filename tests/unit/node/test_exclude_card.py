@@ -1,0 +1,25 @@
+"""ifupdown leaves alone the cards that a member's root depends on."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from support.tools import ROOT
+
+from openssi.core import run
+
+PROGRAM = ROOT / "failover/system/usr/lib/openssi/exclude-card"
+
+
+@pytest.mark.parametrize(("more", "excluded"), [({}, ["eth0"]), ({"run/ssi/disk-cards": "0a\n0c"}, ["eth0", "eth2"])])
+def test_the_cards_of_the_boot_image_are_excluded(tmp_path: Path, more: dict[str, str], excluded: list[str]) -> None:
+    cards = {"eth0": "0a", "eth1": "0b", "eth2": "0c", "tun0": ""}
+    texts = {f"sys/class/net/{card}/address": mac for card, mac in cards.items()}
+    for name, text in {**texts, "run/ssi/failover": "", "run/ssi/interconnect": "0a", **more}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    env = {"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}
+    assert [card for card in cards if run.run_status([PROGRAM, card], env=env)[0]] == excluded
+    run.run([PROGRAM], env=env)
+    assert (tmp_path / "run/ssi/networking").read_text() == f"EXCLUDE_INTERFACES={' '.join(excluded)}\n"
