@@ -42,6 +42,7 @@ _INIT = r"""#!/bin/busybox sh
 export PATH=/bin
 number=$(cat /run/ssi/nodenum)
 rm -rf /off # of the time before
+mkdir -p $(awk '$1 == "d" { print $2 }' /tmpfiles.conf) # as on an installed node, whose /run is the layer's, too
 echo "<5>node $number: on the root" >/dev/kmsg
 while read -r line; do
     case $line in
@@ -98,6 +99,7 @@ def make_root(
         (top / f"cluster/node{node.number}").mkdir()
     shutil.copy(assembly.find_busybox(debian), top / "bin/busybox")
     shutil.copy(project.root / "failover/system/usr/lib/openssi/in-layer", top)
+    shutil.copy(project.root / "node/usr/lib/tmpfiles.d/openssi.conf", top / "tmpfiles.conf")
     for name in run.output([top / "bin/busybox", "--list"]).decode().split():
         if name != "busybox":
             (top / "bin" / name).symlink_to("busybox")
