@@ -16,7 +16,7 @@ UNREACHED = 255  # onnode's exit status when it can't reach the node
 
 @dataclass(frozen=True)
 class NodeResult:
-    """The exit status of a command on one node, and its output: stdout and stderr in the order written."""
+    """The exit status of a command on one node, and its output."""
 
     number: int
     status: int
@@ -26,15 +26,17 @@ class NodeResult:
 def run_on_node(number: int, argv: Sequence[str], *, timeout: float | None = None) -> NodeResult:
     """Run ``argv`` on node ``number`` with our own environment and return its result.
 
+    The output is stdout alone, since ssh may warn on stderr; after a failure stderr follows it.
     The status is UNREACHED when the node can't be reached or the command takes longer than ``timeout`` seconds.
     """
-    # The shell joins the two streams, so that the order of lines is kept; the command that onnode prints is no output.
-    words = ["sh", "-c", 'exec "$@" 2>&1', "sh", ONNODE, str(number), *argv]
     try:
-        status, out, err = run.run_status(words, env={**os.environ, "OPENSSI_DEBUG": ""}, timeout=timeout)
+        # Without OPENSSI_DEBUG: the command that onnode prints is no message.
+        status, out, err = run.run_status(
+            [ONNODE, str(number), *argv], env={**os.environ, "OPENSSI_DEBUG": ""}, timeout=timeout
+        )
     except Error as problem:
         return NodeResult(number, UNREACHED, f"{problem}\n".encode())
-    return NodeResult(number, status, out + err)
+    return NodeResult(number, status, b"\n".join([*out.splitlines(), *err.splitlines(), b""]) if status else out)
 
 
 def ask_node(number: int, argv: Sequence[str], *, program: str = "", hint: str = "") -> list[str]:

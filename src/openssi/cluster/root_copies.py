@@ -167,7 +167,7 @@ def _run_mirror_disks(cluster: Cluster, settings: FailoverSettings, volume: _Vol
     for number, partitions in volume.places.items():
         content = volume.point if number == first else "empty"
         lines = _ask(number, [_PROGRAM, content, *[*partitions, INTERNAL][:2], size, *more])
-        names = [*lines[-len(partitions) :], INTERNAL]  # ssh may warn before them
+        names = [*lines[-len(partitions) :], INTERNAL]
         copies.append(Copy(number, names[0], names[1], volume.filesystem))
     return copies
 

@@ -262,7 +262,7 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
     if not (cvip := cluster.settings.cvip):
         return
     for number in sorted(_able(cluster)):
-        *_, listing = remote_commands.ask_node(number, ["ip", "-json", "address"])  # ssh may warn before it
+        listing = "".join(remote_commands.ask_node(number, ["ip", "-json", "address"]))
         if find_outside_card(cvip, parse_links(listing.encode())) is None:
             yield (
                 f"node {number}: has no card in the network of the CVIP {cvip}: "

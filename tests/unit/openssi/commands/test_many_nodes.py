@@ -204,3 +204,11 @@ def test_boot_images_are_made_again_once_for_a_new_kind_of_processor_even_if_tha
 def test_a_set_of_nodes_is_removed(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert invoke(monkeypatch, ssi_rmnode, "@neverup", "--yes") == 0
     assert [node.number for node in configuration.load_cluster(tree).nodes] == [1, 2]
+
+
+@pytest.mark.usefixtures("tree")
+def test_a_warning_is_no_part_of_an_answer_but_the_reason_of_a_failure_is_told() -> None:
+    script = "echo ControlSocket already exists >&2; printf ahci"  # of ssh, when two calls open a connection at once
+    assert remote_commands.ask_node(2, ["sh", "-c", script]) == ["ahci"]
+    with pytest.raises(Error, match=r"^node 2: no disk$"):
+        remote_commands.ask_node(2, ["sh", "-c", f"{script}; echo no disk >&2; false"])
