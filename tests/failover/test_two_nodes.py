@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -132,13 +133,15 @@ def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_s
         part(server, other)
         written = server.text.count("WRITTEN ")
         other.send(TAKEOVER.format(3 - first))  # the wrong node
-        other.send(f"then type here: {TAKEOVER.format(first)}")  # an echo of the question
+        # An echo of the question, of which another reader of the console has taken the start
+        other.send(re.findall(r"type here: '?(.*)", other.text)[-1].strip() + "\r")
         expect_no_reset(lab, 20)
         assert SERVES not in other.text and server.text.count("WRITTEN ") == written
         server.kill()
         other.send(TAKEOVER.format(first))
         other.wait(SERVES, PATIENCE_S)
         other.wait("WRITTEN ", PATIENCE_S)
+        other.send("\n")  # its shell may have a part of a line
         switch_all_off(lab)
 
         members.start(3 - first, "ssi.alone").wait("WRITTEN ", PATIENCE_S)
