@@ -43,7 +43,7 @@ def tree(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         monkeypatch.setenv("OPENSSI_LOADLEVEL", "1")
         monkeypatch.chdir(root)
         yield root
-        for connection in root.rglob("onnode-*"):
+        for connection in root.rglob("*onnode-*"):
             subprocess.run(["ssh", "-q", "-S", connection, "-O", "exit", "127.0.0.2"])
 
 
@@ -116,3 +116,20 @@ def test_a_placed_program_does_not_get_unset_variables_back_from_the_login() -> 
         f"env -u HOME -u USER -u SHELL LOGNAME=mine {PLACED} printenv HOME USER SHELL LOGNAME OPENSSI_LOADLEVEL"
     )
     assert result.stdout == "mine\nguest\n"
+
+
+@pytest.mark.parametrize("unit", ["run-p7-i8.service", r"backup@srv\x2d" * 12 + ".service"], ids=["short", "long"])
+def test_a_command_outlives_a_service_that_has_called_the_same_node_before(tree: Path, unit: str) -> None:
+    group = tree / "proc/self/cgroup"
+    group.parent.mkdir(parents=True)
+    group.write_text(f"0::/system.slice/{unit}\n")
+    assert _run(f"{PLACED} printenv OPENSSI_LOADLEVEL").stdout == "guest\n"
+    [connection] = (path for path in tree.rglob("*") if path.is_socket())
+    group.write_text("0::/user.slice/user-0.slice/session-1.scope\n")
+    argv = [str(ONNODE), "2", "sh", "-c", "echo ready; cat"]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as call:
+        assert call.stdout is not None
+        assert call.stdout.readline() == b"ready\n"
+        subprocess.run(["ssh", "-q", "-S", connection, "-O", "exit", "127.0.0.2"], check=True)
+        assert call.communicate(b"goes on", PATIENCE_S)[0] == b"goes on"
+    assert call.returncode == 0

@@ -56,14 +56,14 @@ def report(place: Path, event: str) -> None:
     [("member-failed", []), ("member-join", ["--no-block reload openssi-membership.service"])],
 )
 def test_the_view_is_new_and_the_agent_goes_on_while_hooks_run(place: Path, event: str, calls: list[str]) -> None:
-    for connection in ("run/ssi/connections/onnode-10.0.0.2", "run/user/1000/onnode-10.0.0.2"):
+    for connection in ("run/ssi/connections/onnode-10.0.0.2", "run/user/1000/cron-onnode-10.0.0.2"):
         (place / connection).touch()
     try:
         report(place, event)
     finally:
         (place / "end").touch()
     assert (place / "run/ssi/members.json").read_text() == "key sees all\n"
-    assert not list(place.rglob("onnode-*"))
+    assert not list(place.rglob("*onnode-*"))
     (place / "calls").touch()
     assert (place / "calls").read_text().splitlines() == calls
 
