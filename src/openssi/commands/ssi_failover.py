@@ -245,7 +245,11 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.N
     """Check that each member can take part, then write what it boots from."""
     dry = options.dry_run
     update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
-    for line in (*failover.list_lost_mounts(cluster), *_list_missing_cards(cluster)):
+    for line in (
+        *failover.list_lost_mounts(cluster),
+        *failover.list_lost_services(cluster.root),
+        *_list_missing_cards(cluster),
+    ):
         print_warning(line)
     if options.witness_host:
         print(witness_keys.fetch_witness_keys(cluster.root, settings.witness_host, print_warning, dry=dry))

@@ -169,6 +169,19 @@ def test_filesystems_that_are_not_moved_with_the_root_are_named(cluster: Cluster
     assert first.startswith("/etc/fstab: /srv: stays with node 1")
 
 
+def test_a_firewall_that_no_node_would_start_is_named_until_it_is_given_to_nodes(tmp_path: Path) -> None:
+    wants = tmp_path / "etc/systemd/system/sysinit.target.wants"
+    wants.mkdir(parents=True)
+    for unit in ("backup.service", "lvm2-monitor.service", "nftables.service"):
+        (wants / unit).symlink_to(f"/usr/lib/systemd/system/{unit}")
+    rules = tmp_path / "etc/openssi/services"
+    rules.parent.mkdir()
+    rules.write_text("backup init\ndisabled init\n")
+    assert [line.split(".")[0] for line in failover.list_lost_services(tmp_path)] == ["backup", "nftables"]
+    rules.write_text("backup once\nnftables 1:2\n")
+    assert not list(failover.list_lost_services(tmp_path))
+
+
 def test_a_node_that_debian_gives_no_network_does_not_start_from_the_root_s_disk(cluster: Cluster) -> None:
     failover.require_own_network(cluster)
     (cluster.root / configuration.INITNODE).write_text("2\n")
