@@ -49,7 +49,7 @@ _WITNESS_PROGRAMS = [
     "/usr/sbin/corosync-qdevice",
     *(f"/usr/lib/*/{name}" for name in ("libsoftokn3.so", "libfreebl3.so", "libfreeblpriv3.so", "libsqlite3.so.0")),
 ]
-# Of the units that run only beside the root's disk, those that an administrator would miss
+# Of the units that start at boot only beside the root's disk, those that an administrator would miss
 _NETWORK_SERVICES = ("nftables", "ufw", "NetworkManager", "systemd-networkd", "systemd-resolved")
 _AUTHKEY, _KEY_BYTES = "etc/corosync/authkey", 256  # corosync-keygen(8)
 
@@ -91,12 +91,12 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
 
 
 def list_lost_services(root: Path) -> Iterator[str]:
-    """Yield a line for each firewall, network service and unit of the administrator that runs now, but not with root failover."""
+    """Yield a line for each firewall, network service and unit of the administrator that starts at boot, but not with root failover."""
     rules = services.load_services(root)
     own = [unit for unit, rule in rules.items() if rule.source == f"/{services.OWN}"]
     for unit in sorted({*own, *(f"{name}.service" for name in _NETWORK_SERVICES)}):
         if (unit not in rules or rules[unit].scope == "init") and services.is_enabled(root, unit):
-            yield f"{unit}: runs on no node with root failover (see README.hardmounts, Firewall and services)"
+            yield f"{unit}: starts at no node's boot with root failover (see README.hardmounts, Firewall and services)"
 
 
 def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]) -> list[str]:
