@@ -38,8 +38,11 @@ def lose_the_server(
     other.wait("--clear: 0", PATIENCE_S)
 
     _open_silent_connection(last, 3 if 3 in machines else first, machines[serving])
+    other.send("start mount -o remount,size=1m /run && ! cat /dev/zero >/run/flood && echo '<5>FULL'\n")
+    other.wait(r"\] FULL", PATIENCE_S)
     lose(machines[serving])
     other.wait(SERVES, PATIENCE_S)
+    other.send("rm /run/flood\n")
     eventually(lambda: "] RESET" in last.text, "the end of a connection to the lost server", every=0.5)
     written = set(re.findall(r"WRITTEN (\d-\d+)\.", last.log.read_text(errors="replace")))
     last.wait(rf"WRITTEN \d-{len(written) + 2}\.", PATIENCE_S)
