@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 from support import package_chroot
@@ -12,6 +13,7 @@ from support.tools import needs
 from support.waiting import PATIENCE_S
 
 from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
@@ -25,7 +27,8 @@ FROZEN_S = 300
 LOOPS = 3
 # Each of these calls fails if it is done twice.
 CHURN = (
-    "set -C; until [ -e /calm ]; do mkdir /a$$ || echo '<5>FAILED mkdir'; true >/a$$/file || echo '<5>FAILED create'; "
+    "rm -f /run/calm; echo '<5>BUSY' $$; "
+    "set -C; until [ -e /run/calm ]; do mkdir /a$$ || echo '<5>FAILED mkdir'; true >/a$$/file || echo '<5>FAILED create'; "
     "mv /a$$ /b$$ || echo '<5>FAILED rename'; rm /b$$/file || echo '<5>FAILED unlink'; rmdir /b$$ || echo '<5>FAILED rmdir'; done; "
     "echo '<5>CALM' $$"
 )
@@ -49,21 +52,31 @@ def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         yield lab
 
 
+@contextmanager
+def churn(machine: Machine) -> Iterator[list[str]]:
+    """Run LOOPS of CHURN on ``machine``, and yield a list that has the failed calls afterwards."""
+    begin, failures = len(machine.text), list[str]()
+    for _ in range(LOOPS):
+        machine.send(f"start {CHURN}\n")
+        machine.wait(r"\] BUSY \d", PATIENCE_S)
+    yield failures
+    machine.send("start touch /run/calm\n")
+    for _ in range(LOOPS):
+        machine.wait(r"\] CALM \d", PATIENCE_S)
+    failures += re.findall(r"\] FAILED (\w+)", machine.text[begin:])
+
+
 def test_no_call_fails_when_the_root_moves(lab: Lab) -> None:
     third = lab.machines[3]
-    for _ in range(LOOPS):
-        third.send(f"start {CHURN}\n")
-    for _ in range(6):
-        number = 3 - find_server(lab)
-        count = lab.machines[number].text.count(SERVES)
-        type_in_layer(third, f"crm_resource --resource root --move --node node{number}")
-        wait_for_more(lab.machines[number], SERVES, count)
-        type_in_layer(third, "crm_resource --resource root --clear")
-        wait_for_writers(lab)
-    third.send("start touch /calm\n")
-    for _ in range(LOOPS):
-        third.wait(r"\] CALM \d", PATIENCE_S)
-    assert re.findall(r"\] FAILED \w+", third.text) == []
+    with churn(third) as failures:
+        for _ in range(6):
+            number = 3 - find_server(lab)
+            count = lab.machines[number].text.count(SERVES)
+            type_in_layer(third, f"crm_resource --resource root --move --node node{number}")
+            wait_for_more(lab.machines[number], SERVES, count)
+            type_in_layer(third, "crm_resource --resource root --clear")
+            wait_for_writers(lab)
+    assert failures == []
 
 
 def test_a_server_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(lab: Lab) -> None:
@@ -89,3 +102,16 @@ def test_the_engine_works_while_nobody_serves_the_root_for_five_minutes(lab: Lab
     expect_no_reset(lab, FROZEN_S)
     server.wait(r"Online: \[ node1 node2 node3 \]", PATIENCE_S)
     wait_for_writers(lab)
+
+
+def test_only_a_call_that_is_in_flight_fails_when_the_server_loses_its_power(lab: Lab) -> None:
+    number = find_server(lab)
+    other = lab.machines[3 - number]
+    with churn(lab.machines[3]) as failures:
+        wait_for_writers(lab)
+        count = other.text.count(SERVES)
+        lab.machines.pop(number).kill()
+        wait_for_more(other, SERVES, count)
+        wait_for_writers(lab)
+    print(f"{LOOPS} programs, each with one call at a time: {failures}")
+    assert len(failures) <= LOOPS
