@@ -20,7 +20,6 @@ from openssi.netboot.sync import TftpChanges, compare_tftp_tree, sync_tftp_tree
 from openssi.netboot.tftp_tree import TftpPlan
 
 _DNSMASQ = "openssi-dnsmasq.service"
-_SERVED = "run/ssi/root/served-here"  # by the HA layer
 
 
 def sync_boot_server(
@@ -79,7 +78,7 @@ def reload_servers(cluster: Cluster, say: Callable[[str], None], *, restart: boo
     """Run all of reload_commands(), with a line for each that fails; return False if the root is served here and not exported."""
     exported, *_ = [_try_command(argv, say) for argv in reload_commands(cluster, restart=restart)]
     # The root may just have moved to another node, which exports it.
-    return exported or (failover_settings.is_member(cluster.root) and not (cluster.root / _SERVED).exists())
+    return exported or (failover_settings.is_member(cluster.root) and not (cluster.root / failover_settings.SERVED_HERE).exists())
 
 
 def _try_command(argv: Sequence[str], say: Callable[[str], None]) -> bool:

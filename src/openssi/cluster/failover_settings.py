@@ -26,6 +26,7 @@ KEY = Path("cluster/etc/openssi-initrd.img-failover-key")
 LAYER = Path("var/lib/openssi/failover.img")  # the HA layer in that image
 MEMBERS = "etc/failover.members"  # in the layer: number, address, and 1 if it may serve the root
 LAYER_SETTINGS, CIB = "etc/failover.conf", "etc/failover.cib"  # there, too
+SERVED_HERE = "run/ssi/root/served-here"  # by the HA layer
 IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a member
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")

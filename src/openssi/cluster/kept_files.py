@@ -7,6 +7,7 @@ replaces it, which stays until every node that may use the file has booted again
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -37,17 +38,38 @@ def keep_files(root: Path) -> int:
     store = root / KEPT
     store.mkdir(mode=0o700, exist_ok=True)
     old_names = set(os.listdir(store))  # noqa: PTH208 - names alone
+    disk = _find_disk(root)
     count = 0
     for entry in _list_files(root):
         name = str(entry.inode())
         if name not in old_names:
             try:
-                os.link(entry.path, store / name, follow_symlinks=False)
+                _link_file(root, disk, entry.path.removeprefix(str(root)), f"{KEPT}/{name}")
             except OSError:
                 continue  # another filesystem, too many names, or gone
             old_names.add(name)
             count += 1
     return count
+
+
+def _find_disk(root: Path) -> str:
+    """Return the directory on which the HA layer mounts the root's disk; empty without root failover."""
+    try:
+        return f"{root}/proc/{(root / 'run/ssi/layer.pid').read_text().strip()}/root/srv/root"
+    except FileNotFoundError:
+        return ""
+
+
+def _link_file(root: Path, disk: str, path: str, name: str) -> None:
+    """Make a link on the ``disk`` itself while it is served here: by NFS, each one waits for the journal.
+
+    Nothing is opened there: that would keep the root from leaving this node.
+    """
+    if disk and (root / failover_settings.SERVED_HERE).exists():
+        with contextlib.suppress(OSError):  # it may just have left
+            os.link(f"{disk}/{path}", f"{disk}/{name}", follow_symlinks=False)
+            return
+    os.link(f"{root}/{path}", f"{root}/{name}", follow_symlinks=False)
 
 
 def _list_files(root: Path) -> Iterator[os.DirEntry[str]]:

@@ -151,3 +151,16 @@ def test_a_file_that_the_nfs_client_has_renamed_counts_as_replaced(tree: Path, m
     kept_files.release_unused_files(cluster)
     assert (tree / kept_files.REPLACED).read_text() == f"{old}\n"
     assert (tree / kept_files.KEPT / str(old)).exists()
+
+
+@pytest.mark.parametrize("served", [True, False])
+def test_links_are_made_on_the_disk_while_it_is_served_here_and_else_by_nfs(tree: Path, served: bool) -> None:
+    disk = tree / "proc/77/root/srv/root"
+    for directory in (disk / kept_files.KEPT, (disk / LIBRARY).parent, tree / "run/ssi/root"):
+        directory.mkdir(parents=True)
+    (disk / LIBRARY).hardlink_to(tree / LIBRARY)  # for the other file it comes too late
+    (tree / "run/ssi/layer.pid").write_text("77\n")
+    if served:
+        (tree / "run/ssi/root/served-here").touch()
+    assert kept_files.keep_files(tree) == 2
+    assert [len(list((top / kept_files.KEPT).iterdir())) for top in (disk, tree)] == ([1, 1] if served else [0, 2])
