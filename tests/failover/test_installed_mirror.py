@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from support import nfs_suites
-from support.installed_members import NUMBERS, Members, open_lab
+from support.installed_members import Members, open_lab
 
+from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.walk import BOOT_S
 from openssi_build.project import Project
 

@@ -11,10 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.installed_members import COMPILER, NUMBERS, Members, open_lab
+from support.installed_members import COMPILER, Members, open_lab
 from support.outside_client import ADDRESS, CVIP, PEER, PEER_PORT, OutsideClient, run_client
 
 from openssi_build.lab import machines
+from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.small_members import SERVES
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project

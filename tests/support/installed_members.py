@@ -8,93 +8,28 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.core import run
 from openssi.core.errors import Error
-from openssi.core.qemu import qemu_command
 from openssi_build.lab import disk_image, guide, machines
+from openssi_build.lab.installed_members import NUMBERS, InstalledMembers, make_disks
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 from support.outside_client import CVIP, PEER, PEER_PORT
 from support.tools import needs
 from support.tour import Tour, empty
 
-NUMBERS = (1, 2, 3)
 HOME = "5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"
 COMPILER = ("gcc", "libc6-dev", "make")
 SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
 
 
 @dataclass
-class Members(Tour):
-    """Three machines with a watchdog and a disk of their own each; machines 1 and 2 reach the disk with the root, and one for /home.
-
-    If ``mirrored``, machine 2 has two other disks instead.
-    """
-
-    mirrored: bool = False
-
-    def disk(self, number: int, name: str) -> Path:
-        """Return the image of the disk that machine ``number`` has as shared (for the root) or home."""
-        return self.lab.directory / f"{name}{'-copy' if self.mirrored and number == 2 else ''}.img"
+class Members(Tour, InstalledMembers):
+    """The machines, and the steps that tests take on them."""
 
     def insert_empty_disk(self, name: str) -> None:
         """Give machine 2 a new disk for its copy of the disk ``name``."""
         assert self.mirrored
         empty(self.disk(2, name), self.disk(1, name).stat().st_size)
-
-    def command(self, number: int, first: str) -> list[str]:
-        """Return the qemu command of a machine that starts from ``first``: card, own (its own disk) or shared (the root's disk)."""
-        at = {device: ",bootindex=1" if device == first else "" for device in ("card", "own", "shared")}
-        own = self.lab.directory / f"node{number}.img"
-        argv = [
-            *qemu_command(f"node{number}", memory_mib=1024),
-            "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
-            "-drive", f"if=none,id=own,format=raw,file={own},cache=unsafe",
-            "-device", "ich9-ahci,id=sata", "-device", f"ide-hd,drive=own,bus=sata.0{at['own']}",
-            "-netdev", f"vde,id=inside,sock={self.lab.switch}",
-            "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={machines.machine_mac(number)}"
-            f"{at['card'] or ',romfile='}",
-        ]  # fmt: skip
-        if number != 3:
-            for name in ("shared", "home"):
-                file = self.disk(number, name)
-                argv += ["-drive", f"if=none,id={name},format=raw,file={file},cache=unsafe,file.locking=off"]
-            argv += ["-device", f"virtio-blk-pci,drive=shared,addr=0xf{at['shared']}"]
-            argv += ["-device", "virtio-blk-pci,drive=home,addr=0x12"]
-        if number == 1:
-            argv += ["-netdev", "user,id=outside,ipv6=off"]
-            argv += ["-device", "virtio-net-pci,netdev=outside,addr=0x10,romfile="]
-        return argv
-
-    def switch_on(self, number: int, first: str) -> None:
-        """Start machine ``number`` from ``first``."""
-        self.lab.start(number, self.command(number, first))
-
-    def install_first_node(self) -> None:
-        """Follow the guide on machine 1, and install openssi-failover, too."""
-        self.switch_on(1, "shared")
-        self.one.wait(PROMPT, BOOT_S)
-        self.give_address()
-        self.name_the_repository()
-        self.pin_the_repository()
-        self.upgrade()
-        self.install()
-        self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
-        self.restart()
-
-    def add_machine(self, number: int, *, failover: bool = False) -> None:
-        """Start machine ``number`` from its card, and make it a node of a cluster with or without root ``failover``."""
-        # A card asks for some seconds only, and the root may just have moved.
-        self.until("onnode init ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S)
-        self.meet(number, self.command(number, "card"))
-        self.add(number, failover=failover)
-        self.lab.machines[number].wait(PROMPT, BOOT_S)
-
-    def give_boot_device(self, number: int, options: str) -> None:
-        """Make the first partition of the node's own disk its boot device, with further ``options`` of ssi-chnode."""
-        self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
-        self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
-        self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
 
     def prepare_failover(self, home: str) -> None:
         """Give each node a watchdog and a boot device; nodes 1 and 2 are to serve the root, and /home from the device ``home``."""
@@ -110,31 +45,6 @@ class Members(Tour):
         self.server(NUMBERS)
         self.ok(f"ssi-failover move {number}", on=3)
         assert self.server(NUMBERS) == number
-
-    def shut_down(self, line: str, on: int) -> None:
-        """Type ``line``, which takes the whole cluster down; each machine must end by itself, not by its watchdog."""
-        self.lab.machines[on].send(f"{line}\n")
-        for machine in self.lab.machines.values():
-            machine.wait_end(BOOT_S)
-            assert re.search(r"reboot: (Power down|Restarting system)", machine.text), machine.log
-
-    def start_members(self) -> int:
-        """Start all machines from their own disks, and return the number of the node that serves the root."""
-        for number in NUMBERS:
-            self.switch_on(number, "own")
-        for number in NUMBERS:
-            self.lab.machines[number].wait(PROMPT, BOOT_S)
-        return self.server(NUMBERS)
-
-    def switch_failover_on(self, more: str = "") -> None:
-        """Switch root failover on, and restart all; an emulated machine may not run for seconds, so the times are long."""
-        self.ok(f"ssi-failover on --witness 3{more}")
-        self.ok(
-            "sed -i 's/^token-ms = [0-9]*/token-ms = 10000/; s/^watchdog-s = 5/watchdog-s = 30/' /cluster/etc/failover.toml"
-        )
-        self.ok("ssi-failover update")
-        self.shut_down("ssi-shutdown -r -t 1500", on=1)
-        self.start_members()
 
     def switch_failover_off(self) -> None:
         """Let node 1 serve the root, switch root failover off, and restart all."""
@@ -189,7 +99,7 @@ class Members(Tour):
 
     def wait_for_equal_copies(self) -> None:
         """Wait until DRBD has copied what one of the two disks lacks."""
-        self.until("ssi-failover --json", r'"other-copy": null', BOOT_S, on=3)
+        self.until("ssi-failover --json", r'"other-copy": null', BOOT_S, on=max(self.lab.machines))
 
     def come_back_as_a_node(self, number: int) -> None:
         """Switch machine ``number`` on, which served the root before; the other one must go on serving it.
@@ -206,15 +116,6 @@ class Members(Tour):
         assert self.server(NUMBERS) == 3 - number
         self.until("cluster -v", rf"^{number}: UP .* node$", BOOT_S, on=3)
 
-    def server(self, ready: Sequence[int]) -> int:
-        """Wait until the nodes ``ready`` take part and one of them is the init node; return its number."""
-        on = max(ready)
-        words = [rf"node {number}: (?:ready|serves the root)" for number in ready]
-        output = self.until("ssi-failover", r"[\s\S]*".join(words), BOOT_S, on=on)
-        number = int(re.findall(r"node (\d): serves the root", output)[0])
-        self.until("cluster -v", rf"^{number}: UP .* init", BOOT_S, on=on)
-        return number
-
 
 @contextmanager
 def open_lab(project: Project, root: Path, repository: Path, directory: Path) -> Iterator[Members]:
@@ -222,9 +123,7 @@ def open_lab(project: Project, root: Path, repository: Path, directory: Path) ->
     needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
     packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
     disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
-    run.run(["cp", "--sparse=always", disk, directory / "shared.img"])
-    for name in ("node1", "node2", "node3", "node4", "home"):
-        empty(directory / f"{name}.img", 512 * 2**20)
+    make_disks(directory, disk)
     with machines.Lab(directory, repository, nice=-10) as lab:  # as in tests/boot/test_failover.py
         steps = guide.read_guide(root, repository, lab.url, machines.CARD, machines.NETWORK)
         for name in ("CVIP", "loadlevel"):

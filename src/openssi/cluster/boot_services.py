@@ -78,7 +78,9 @@ def reload_servers(cluster: Cluster, say: Callable[[str], None], *, restart: boo
     """Run all of reload_commands(), with a line for each that fails; return False if the root is served here and not exported."""
     exported, *_ = [_try_command(argv, say) for argv in reload_commands(cluster, restart=restart)]
     # The root may just have moved to another node, which exports it.
-    return exported or (failover_settings.is_member(cluster.root) and not (cluster.root / failover_settings.SERVED_HERE).exists())
+    return exported or (
+        failover_settings.is_member(cluster.root) and not (cluster.root / failover_settings.SERVED_HERE).exists()
+    )
 
 
 def _try_command(argv: Sequence[str], say: Callable[[str], None]) -> bool:

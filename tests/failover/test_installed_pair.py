@@ -1,0 +1,93 @@
+"""Two installed machines without a witness, each with a copy of the root: a split brain and its cure."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from support.installed_members import Members, open_lab
+from support.member_consoles import wait_for_more
+from support.waiting import eventually
+
+from openssi.cluster.failover_settings import IN_LAYER
+from openssi.core.qemu import Machine
+from openssi_build.lab.installed_members import PAIR
+from openssi_build.lab.walk import BOOT_S, PROMPT
+from openssi_build.project import Project
+
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
+
+PLACE = "/dev/vda1:/dev/sda2"  # of a copy and its metadata
+ASKS = "may still write to the root"
+
+
+@pytest.fixture(scope="module")
+def members(
+    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Members]:
+    """Machine 1 has Debian on its disk, machine 2 empty disks."""
+    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("pair")) as members:
+        members.mirrored = True
+        members.insert_empty_disk("shared")
+        members.insert_empty_disk("home")
+        yield members
+
+
+def test_two_nodes_are_installed(members: Members) -> None:
+    members.install_first_node()
+    members.prepare_pair()
+    members.reached.add("nodes")
+
+
+def test_root_failover_is_switched_on(members: Members) -> None:
+    members.needs("nodes")
+    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
+    members.ok("systemctl enable nftables && ssi-service set nftables 1:2")
+    members.switch_failover_on(f" --copy 1:{PLACE} --copy 2:{PLACE}", PAIR)
+    members.wait_for_equal_copies()
+    members.ok("onall systemctl is-active nftables")
+    members.reached.add("on")
+
+
+def claim_switched_off(machine: Machine, number: int) -> None:
+    """Say on the console of ``machine`` that node ``number`` is off; again if the shell has taken the line."""
+
+    def is_believed() -> bool:
+        machine.send(f"ssi-failover takeover --i-have-switched-it-off {number}\n")
+        time.sleep(5)
+        return f"node {number} counts as switched off" in machine.text
+
+    eventually(is_believed, f"the takeover on {machine.name}")
+
+
+def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members: Members) -> None:
+    members.needs("on")
+    machines = members.lab.machines
+    counts = {number: machines[number].text.count(ASKS) for number in PAIR}
+    machines[2].monitor("set_link", name="card", up=False)
+    for number in PAIR:  # a lie: both run
+        wait_for_more(machines[number], ASKS, counts[number])
+        claim_switched_off(machines[number], 3 - number)
+    for number in PAIR:
+        members.ok(f"echo {number} >/srv/only-{number} && sync /srv/only-{number}", on=number)
+    machines[2].kill()
+    members.switch_on(2, "own")
+    machines[2].wait(PROMPT, BOOT_S)
+    members.until("ssi-failover", "split brain", BOOT_S)
+    members.ok("! ssi-failover move 2 && test ! -e /srv/only-2")
+    members.ok(f"! ssi-failover on --copy 2:{PLACE}")
+
+    # README.drbd, When the copies differ
+    members.ok(f"onnode 2 {IN_LAYER} /lib/failover/mirror down")
+    members.ok("onnode 2 mount -t ext4 -o ro /dev/vda1 /mnt")
+    members.ok("onnode 2 mkdir /root/saved && onnode 2 cp -a --parents /mnt/srv/only-2 /root/saved")
+    members.ok("onnode 2 umount /mnt")
+    members.ok("onnode 2 wipefs --all --force /dev/vda1")
+    members.ok(f"ssi-failover on --copy 2:{PLACE}")
+    machines[2].send("reboot\n")
+    members.lab.rebooted(2).wait(PROMPT, BOOT_S)
+    members.wait_for_equal_copies()
+    members.ok("ssi-failover move 2")
+    members.ok("grep 1 /srv/only-1 && grep 2 /root/saved/mnt/srv/only-2 && test ! -e /srv/only-2", on=2)
