@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import errno
+import itertools
 import json
+import socket
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 from openssi.cluster import (
@@ -19,6 +24,7 @@ from openssi.cluster import (
     remote_commands,
 )
 from openssi.cluster.cluster_view import acting_init_node
+from openssi.cluster.clustertab import Node
 from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
@@ -101,7 +107,11 @@ def main(argv: Sequence[str]) -> int:
         force = True
         if off:
             failover.restore_grub(root)
+    end = time.monotonic() + options.timeout
     for step in steps:
+        if step == [first]:
+            others = [node for node in cluster.nodes if node.number in set(living_numbers) - {first}]
+            _wait_for_kernels(root, others, end)
         _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
     return 0
 
@@ -233,6 +243,32 @@ def _step(
             f"node {remote_commands.format_ranges(numbers)}: up again after {time.monotonic() - started:.0f} s",
             flush=True,
         )
+
+
+def _wait_for_kernels(root: Path, nodes: Sequence[Node], end: float) -> None:
+    """Wait for ``nodes`` until time.monotonic() is ``end``: they are DOWN when their agent has stopped, but need the root as long as they run."""
+
+    def is_late(node: Node) -> bool:
+        while is_answering(node.ip):
+            with suppress(Error, KeyError):  # --force works without membership
+                if membership.read_members(root)[node.number].state in (membership.COMINGUP, UP):  # again
+                    return False
+            if time.monotonic() >= end:
+                return True
+            time.sleep(0.5)
+        return False
+
+    with ThreadPoolExecutor(len(nodes) or 1) as pool:
+        late = [node.number for node in itertools.compress(nodes, pool.map(is_late, nodes))]
+    if late:
+        print(f"node {remote_commands.format_ranges(late)}: still runs: going on without it", flush=True)
+
+
+def is_answering(address: str) -> bool:
+    """Return True if a kernel has ``address``: it accepts or refuses a connection to the port of ssh, which no node's firewall closes."""
+    with socket.socket() as probe:
+        probe.settimeout(2.5)  # TCP tries again after a second
+        return probe.connect_ex((address, 22)) in (0, errno.ECONNREFUSED)
 
 
 def _wait(

@@ -125,6 +125,7 @@ def test_a_node_that_hangs_keeps_the_others_up_only_without_force(
     tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(ssi_shutdown, "_STATE", "true")
+    monkeypatch.setattr(ssi_shutdown, "is_answering", lambda _: True)
     assert invoke(monkeypatch, ssi_shutdown, "-h", "--timeout", "0.1") == 1
     printed = capsys.readouterr()
     assert "node 1: poweroff" not in printed.out

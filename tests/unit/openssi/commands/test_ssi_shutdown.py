@@ -71,6 +71,7 @@ class Machines:
 
 @pytest.fixture
 def machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machines:
+    monkeypatch.setattr(ssi_shutdown, "is_answering", lambda _: False)
     with (cluster_tree / configuration.TABLE).open("a") as table:
         table.writelines(f"{n}\t10.0.0.{n}\t52:54:00:00:00:0{n}\tP\t0\t-\n" for n in (3, 4))
     played = Machines(cluster_tree)
@@ -161,3 +162,25 @@ def test_the_end_of_the_cluster_does_not_depend_on_the_node_where_it_is_typed(
     monkeypatch.setattr("openssi.core.run.run_interactive", run_interactive)
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 0
     assert machines.events == ["1", program]
+
+
+@pytest.mark.parametrize(("line", "looks"), [("-h", 3), ("-h -t 0.000001", 1), ("-r", 1)])
+def test_the_init_node_waits_for_a_node_that_is_down_but_still_runs(
+    line: str, looks: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_answering(address: str) -> bool:
+        if address != "10.0.0.3":
+            return False
+        if line != "-r":  # then it is up again
+            machines.off.add(3)
+        machines.events.append("look")
+        return machines.events.count("look") < 3
+
+    monkeypatch.setattr(ssi_shutdown, "is_answering", is_answering)
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 0
+    assert machines.events[3:] == [*["look"] * looks, "reboot 1" if line == "-r" else "poweroff 1"]
+
+
+def test_a_kernel_answers_with_or_without_a_server() -> None:
+    assert ssi_shutdown.is_answering("127.0.0.9")
+    assert not ssi_shutdown.is_answering("224.0.0.1")  # TCP sends nothing there
