@@ -26,6 +26,8 @@ def read_login_script(root: Path) -> bytes:
 
 
 def list_login_programs(root: Path) -> list[str]:
-    """Return the programs that the script names by their path; /bin of a boot image is busybox."""
-    paths = _PROGRAM.findall(_COMMENT.sub(b"", read_login_script(root)))
-    return sorted({path.decode() for path in paths})
+    """Return the programs that the script names by their path, and iscsid with iscsistart; /bin of a boot image is busybox."""
+    paths = {path.decode() for path in _PROGRAM.findall(_COMMENT.sub(b"", read_login_script(root)))}
+    if any(path.endswith("/iscsistart") for path in paths):
+        paths.add("/usr/sbin/iscsid")
+    return sorted(paths)

@@ -15,11 +15,12 @@ from openssi_build.lab.walk import BOOT_S
 
 _DRIVERS = ("target_core_iblock", "iscsi_target_mod", "iscsi_tcp", "crc32c_generic", "sd_mod")
 _NUMBER = 9  # of the machine
+ADDRESS = f"10.10.0.{_NUMBER}"
 _NAME = "iqn.2001-01.test"
 # as in README.hardmounts
 _LOGIN = f"""
 case $ssi_node in
-1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a 10.10.0.{_NUMBER}; do sleep 5; done ;;
+1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a {ADDRESS}; do sleep 5; done ;;
 esac
 """
 _HOOK = f"""

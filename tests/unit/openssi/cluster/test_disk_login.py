@@ -25,7 +25,8 @@ def test_the_script_is_a_secret_and_its_programs_are_not(tmp_path: Path) -> None
     (segment,) = codecs.read_segments(failover.pack_secrets(tmp_path), "key")
     assert [entry.content for entry in segment.entries if entry.name == disk_login.IN_IMAGE] == [SCRIPT]
     assert failover.list_programs(tmp_path, FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a")) == [
-        "/usr/sbin/iscsistart"
+        "/usr/sbin/iscsid",
+        "/usr/sbin/iscsistart",
     ]
 
 
