@@ -41,6 +41,18 @@ def test_two_nodes_are_installed(members: Members) -> None:
     members.reached.add("nodes")
 
 
+def test_a_watchdog_is_tried_before_root_failover_is_on(members: Members) -> None:
+    members.needs("nodes")
+    members.ok("onnode 2 modprobe i6300esb")
+    members.lab.machines[2].monitor("set-action", watchdog="none")
+    members.ok("ssi-failover test 2 2>&1 | grep 'node 2: still runs'")
+    members.lab.machines[2].monitor("set-action", watchdog="reset")
+    members.ok("ssi-failover test 2 & true")
+    members.lab.rebooted(2).wait(PROMPT, BOOT_S)
+    members.ok("wait $!")
+    members.until("cluster -v", r"^2: UP", BOOT_S)
+
+
 def test_root_failover_is_switched_on(members: Members) -> None:
     members.needs("nodes")
     members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")

@@ -14,9 +14,9 @@ from openssi.cluster import (
     failover_engine,
     failover_settings,
     failover_update,
+    fence_trial,
     localboot,
     moved_filesystems,
-    power_control,
     remote_commands,
     root_conversion,
     root_copies,
@@ -143,25 +143,12 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
 
 def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
     if options.action == "test":
-        _check_fences(cluster, cluster.find(options.node).number)
+        fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
     elif options.action in ("move", *_OF_A_NODE):
         raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
     else:
         print(json.dumps({"on": False}) if options.json else "root failover is off: ssi-failover on")
     return 0
-
-
-def _check_fences(cluster: Cluster, number: int) -> None:
-    """Check without the engine that node ``number`` has a watchdog, and that its management board answers."""
-    if len(cluster.nodes) > 2:  # two alone need none; with a witness outside, ssi-failover on asks for it
-        print(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], print_warning))}")
-    askers = sorted({*_able(cluster), number})
-    if boards := [board for board in power_control.read_boards(cluster.root) if board.node == number]:
-        power_control.check_boards(askers, boards)
-        print(f"node {number}: its management board answers node {', '.join(map(str, askers))}")
-    else:
-        print(f"node {number}: has no management board in /{power_control.BOARDS}")
-    print("root failover is off, so the node was not reset: test it again when it is on")
 
 
 def _move(cluster: Cluster, settings: FailoverSettings | None, options: argparse.Namespace) -> int:

@@ -15,12 +15,15 @@ from openssi.cluster import (
     failover,
     failover_engine,
     failover_settings,
+    fence_trial,
+    membership,
     parallel_commands,
     power_control,
     remote_commands,
 )
 from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.core import files, run
 
@@ -75,39 +78,65 @@ def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys:
 
 
 @pytest.mark.parametrize(
-    ("watchdog", "board", "status", "says"),
+    ("words", "trouble", "orders", "status", "says"),
     [
-        (
-            0,
-            0,
-            0,
-            "node 2: has a watchdog: iTCO_wdt\nnode 2: its management board answers node 1, 2\nroot failover is off",
-        ),
-        (0, None, 0, "node 2: has a watchdog: iTCO_wdt\nnode 2: has no management board"),
-        (0, 1, 1, "node 1: cannot switch the power of node 2"),
-        (1, 0, 1, "node 2: no watchdog"),
+        ("2", "", ["off 2", "on 2"], 0, "node 2: was reset by its management board"),
+        ("3", "", ["watchdog 3"], 0, "node 3: was reset by its watchdog"),
+        ("3", "back at once", ["watchdog 3"], 0, "node 3: was reset by its watchdog"),
+        ("2", "runs on", ["off 2", "on 2"], 1, "node 2: still runs: its management board"),
+        ("3", "runs on", ["watchdog 3"], 1, "node 3: still runs: its watchdog"),
+        ("2", "cut off", ["off 2", "on 2"], 1, "node 2: still runs"),
+        ("3", "hangs", ["watchdog 3"], 1, "node 3: not back"),
+        ("2", "off", ["on 2"], 1, "may its user switch the power"),
+        ("2 --dry-run", "", [], 0, "its management board answers node 1, 2\nwould reset node 2"),
+        ("1", "", [], 0, "node 1: serves the root, so it is not reset"),
+        ("2", "status", [], 1, "node 1: cannot switch the power of node 2"),
+        ("2", "watchdog", [], 1, "node 2: no watchdog"),
+        ("2", "down", [], 1, "node 2: not up"),
+        ("2", "typed there", [], 1, "node 2: cannot watch its own reset"),
+        ("2", "engine", [], 1, "the engine runs"),
     ],
 )
-def test_watchdog_and_board_are_tested_before_root_failover_is_on(
-    watchdog: int,
-    board: int | None,
+def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
+    words: str,
+    trouble: str,
+    orders: list[str],
     status: int,
     says: str,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    def ask_board(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
-        assert argv[1:] == ["status", "2"] and board is not None
-        return [NodeResult(number, board, b"") for number in numbers]
+    given = []
+    # the id of the node's boot at each look; -: down
+    lives = {"back at once": "ab", "runs on": "aa", "cut off": "a-a", "hangs": "a--", "down": "-"}
+    boots = iter(lives.get(trouble, "a-b"))
 
-    lines = [f"{number} ipmi 10.9.0.{number} admin secret\n" for number in ((1,) if board is None else (1, 2))]
+    def answer(number: int, argv: list[str], **_: object) -> NodeResult:
+        if trouble in argv:
+            return NodeResult(number, 1, f"no {trouble}".encode())
+        if "/dev/watchdog" in argv[-1]:
+            given.append(f"watchdog {number}")
+        elif argv[0] == power_control.AGENT and argv[1] != "status":
+            given.append(" ".join(argv[1:]))
+        return NodeResult(number, 0, b"iTCO_wdt")
+
+    def read_members(_: Path) -> dict[int, Member]:
+        boot = next(boots)
+        return {number: Member(number, DOWN if boot == "-" else UP, "", "node", boot) for number in (2, 3)}
+
+    lines = [f"{number} ipmi 10.9.0.{number} admin secret\n" for number in (1, 2)]
     files.write_file(tmp_path / power_control.BOARDS, "".join(lines), mode=0o600)
-    answer = NodeResult(2, watchdog, b"no watchdog" if watchdog else b"iTCO_wdt")
-    monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: answer)
-    monkeypatch.setattr(parallel_commands, "run_on_nodes", ask_board)
-    assert run_command("ssi-failover", ["test", "2"], monkeypatch) == status
+    monkeypatch.setattr(remote_commands, "run_on_node", answer)
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda nodes, argv, **_: [answer(n, argv) for n in nodes])
+    monkeypatch.setattr(membership, "read_members", read_members)
+    monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if trouble == "typed there" else 1)
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: trouble == "engine")
+    monkeypatch.setattr(fence_trial, "_NOTICED_S", 0)
+    monkeypatch.setattr(fence_trial, "_BOOT_S", 0)
+    assert run_command("ssi-failover", ["test", *words.split()], monkeypatch) == status
     assert says in capsys.readouterr()[status]
+    assert given == orders
 
 
 @pytest.mark.parametrize("action", ["move", "standby", "unstandby"])

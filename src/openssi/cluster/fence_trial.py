@@ -1,0 +1,99 @@
+"""A node's fence is tried before root failover is on, without the engine: its management board, or else its watchdog, resets it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from openssi.cluster import configuration, failover, failover_settings, membership, power_control, remote_commands
+from openssi.cluster.configuration import Cluster
+from openssi.core.errors import Error
+
+_NOTICED_S = 90.0  # until membership has surely missed a node
+_BOOT_S = 1200.0
+_WATCHDOG_S = failover_settings.FailoverSettings.watchdog_s
+# The watchdog gets as long as the engine would wait for it. Then V asks it to stop, or it might reset the node later.
+# ipmi_watchdog starts at the first write only.
+_STARVE_WATCHDOG = f"""set -e
+sync
+wdctl --settimeout {_WATCHDOG_S} /dev/watchdog
+exec 3>/dev/watchdog
+printf . >&3
+setsid --fork sh -c 'sleep {2 * _WATCHDOG_S}; printf V >&3' </dev/null >/dev/null 2>&1"""
+
+
+def try_fence(
+    cluster: Cluster, number: int, say: Callable[[str], None], warn: Callable[[str], None], *, dry: bool = False
+) -> None:
+    """Reset node ``number``; Error if it has no fence, or does not start anew. The fence of the init node is only checked."""
+    has_board = _check_fences(cluster, number, say, warn)
+    fence = "management board" if has_board else "watchdog"
+    if number == cluster.init_node.number:
+        say(f"node {number}: serves the root, so it is not reset: test it when root failover is on, after a move")
+        return
+    boot = _require_spare_node(cluster, number)
+    if dry:
+        say(f"would reset node {number} by its {fence}")
+        return
+    say(f"node {number}: resetting it by its {fence}")
+    if has_board:
+        hint = f"/{power_control.BOARDS}: may its user switch the power, and is it the board of this node?"
+        _cycle_power(cluster.init_node.number, number, hint)
+    else:
+        hint = f"does another program use the watchdog, does the firmware allow it, and can it count {_WATCHDOG_S} s?"
+        remote_commands.ask_node(number, ["sh", "-c", _STARVE_WATCHDOG], hint=hint)
+    now = _wait_for_change(cluster, number, boot, _NOTICED_S)
+    if now is None:  # it may only hang, or be cut off
+        say(f"node {number}: is down; waiting for it to start again")
+        now = _wait_for_change(cluster, number, None, _BOOT_S)
+    if now is None:
+        raise Error(f"node {number}: not back after {_BOOT_S:.0f} s", hint="look at its console")
+    if now == boot:
+        raise Error(f"node {number}: still runs: its {fence} has not reset it", hint=hint)
+    say(f"node {number}: was reset by its {fence}")
+
+
+def _cycle_power(server: int, number: int, hint: str) -> None:
+    for node in (number, server):  # by mistake, the board may be that of the server
+        remote_commands.ask_node(node, ["sync"])
+    try:
+        remote_commands.ask_node(server, [power_control.AGENT, "off", str(number)], hint=hint)
+    finally:
+        remote_commands.ask_node(server, [power_control.AGENT, "on", str(number)], hint=hint)
+
+
+def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], warn: Callable[[str], None]) -> bool:
+    """Return True if node ``number`` has a management board; Error if that does not answer, or a watchdog is missing."""
+    boards = [board for board in power_control.read_boards(cluster.root) if board.node == number]
+    if len(cluster.nodes) > 2 or not boards:  # two nodes with boards need none
+        say(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], warn))}")
+    if boards:
+        askers = [node.number for node in cluster.nodes if node.initnode or node.number == number]
+        power_control.check_boards(askers, boards)
+        say(f"node {number}: its management board answers node {', '.join(map(str, askers))}")
+    return bool(boards)
+
+
+def _require_spare_node(cluster: Cluster, number: int) -> str:
+    """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
+    if failover_settings.is_member(cluster.root):
+        raise Error("the engine runs until the whole cluster restarts", hint="ssi-shutdown -r")
+    if number == configuration.this_node_number(cluster.root):
+        raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
+    if (boot := _read_boot(cluster, number)) is None:
+        raise Error(f"node {number}: not up", hint="cluster -v")
+    return boot
+
+
+def _wait_for_change(cluster: Cluster, number: int, boot: str | None, seconds: float) -> str | None:
+    """Return _read_boot() when it is another than ``boot``, or after ``seconds``."""
+    end = time.monotonic() + seconds
+    while (now := _read_boot(cluster, number)) == boot and time.monotonic() < end:
+        time.sleep(0.5)
+    return now
+
+
+def _read_boot(cluster: Cluster, number: int) -> str | None:
+    """Return the id of the boot of node ``number``, None while it is down."""
+    member = membership.read_members(cluster.root).get(number)
+    return member.boot if member and member.state != membership.DOWN else None
