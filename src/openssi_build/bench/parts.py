@@ -5,6 +5,7 @@ from __future__ import annotations
 from openssi.core.errors import Error
 from openssi_build.bench import (
     cluster_speed,
+    failover_join_speed,
     failover_speed,
     initrd_speed,
     netboot_speed,
@@ -25,6 +26,7 @@ def run_bench(project: Project, part: str, *, packages: int, times: int) -> None
         "initrd": lambda: initrd_speed.bench_initrd(project, times=times),
         "cluster": lambda: cluster_speed.bench_cluster(project),
         "failover": lambda: failover_speed.bench_failover(project),
+        "failover-join": lambda: failover_join_speed.bench_failover_join(project, times=times),
     }
     if part not in parts:
         raise Error(f"bench: '{part}': expected one of {', '.join(parts)}")

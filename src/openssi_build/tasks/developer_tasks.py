@@ -46,9 +46,9 @@ def fuzz(project: Project, part: str = "repository", times: int = -1, seed: int 
 @task(
     word="part",
     help={
-        "part": "repo, netboot, node-boot, initrd, cluster or failover",
+        "part": "repo, netboot, node-boot, initrd, cluster, failover or failover-join",
         "packages": "how many packages the pool of bench repo has",
-        "times": "how often repo, netboot, node-boot and initrd are measured",
+        "times": "how often repo, netboot, node-boot, initrd and failover-join are measured",
     },
 )
 def bench(project: Project, part: str = "repo", packages: int = 10_000, times: int = 3) -> None:
