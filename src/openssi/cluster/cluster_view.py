@@ -7,12 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster import configuration, load_figures, membership
+from openssi.cluster import configuration, ending_nodes, load_figures, membership
 from openssi.cluster.clustertab import Node
 from openssi.cluster.membership import DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, Transition
 from openssi.core.errors import Error
 
-_GOING = (SHUTDOWN, GOINGDOWN, UCLEANUP)
+_RUNNING = "still running"  # after its agent has left
+_GOING = (SHUTDOWN, GOINGDOWN, UCLEANUP, _RUNNING)
 _PATIENCE_S = 30.0  # a node that has stopped answering is DOWN after 7 to 15 seconds, and the hooks have their time
 
 
@@ -57,7 +58,8 @@ def require_down(cluster: configuration.Cluster, node: Node, say: Callable[[str]
     announced = False
     while (word := _read_state(cluster, node, label)) not in (DOWN, NEVERUP):
         if word not in _GOING or time.monotonic() >= end:
-            raise Error(f"{label} is {word}", hint=f"ssi-shutdown -h -n {node.number} first, or --force")
+            remedy = f"{node.ip} answers: switch it off" if word == _RUNNING else f"ssi-shutdown -h -n {node.number}"
+            raise Error(f"{label} is {word}", hint=f"{remedy} first, or --force")
         if not announced:
             say(f"{label} is {word}: waiting for it to be {DOWN}")
             announced = True
@@ -70,5 +72,7 @@ def _read_state(cluster: configuration.Cluster, node: Node, label: str) -> str:
     except Error as problem:
         hint = "if it is switched off: --force"
         raise Error(f"{label}: its state is unknown: {problem.message}", hint=hint) from None
+    if ending_nodes.has_left(cluster.root, node.number) and ending_nodes.is_answering(node.ip):
+        return _RUNNING
     recorded = membership.latest_transitions(membership.read_history(cluster.root))
     return membership.node_states([node.number], members, recorded)[node.number]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -52,6 +51,11 @@ def list_failed_fences(report: bytes) -> list[str]:
     )
 
 
+def is_in_maintenance(report: bytes) -> bool:
+    """Return True if the engine takes nothing over, by the XML ``report`` of crm_mon(8)."""
+    return ElementTree.fromstring(report).find(".//cluster_options[@maintenance-mode='true']") is not None  # noqa: S314
+
+
 def parse_engine_report(report: bytes) -> list[EngineMember]:
     """Return the members in the XML ``report`` of crm_mon(8)."""
     tree = ElementTree.fromstring(report)  # noqa: S314 - of our own engine
@@ -73,15 +77,9 @@ def parse_engine_report(report: bytes) -> list[EngineMember]:
     return sorted(members, key=lambda member: member.number)
 
 
-def witness_votes() -> bool:
-    """Return True if the witness outside of the cluster votes on this node: see corosync-quorumtool(8) about Qdevice."""
-    _, output, _ = run.run_status([IN_LAYER, "corosync-quorumtool", "-s"], timeout=run.PATIENCE_S)
-    return parse_witness_vote(output.decode(errors="replace"))
-
-
-def parse_witness_vote(report: str) -> bool:
-    """Return True if, in the ``report`` of corosync-quorumtool(8), the device of a node is alive and votes."""
-    return re.search(r"^\s*\d+\s+\d+\s+A,V,", report, re.MULTILINE) is not None
+def list_successors(members: Iterable[EngineMember], able: Collection[int]) -> list[int]:
+    """Return the numbers of the members that can take the root now; the nodes ``able`` reach its disk."""
+    return [m.number for m in members if m.online and not m.standby and not m.serves and m.number in able]
 
 
 def choose_server(members: Iterable[EngineMember], able: Collection[int], target: int | None = None) -> int:
@@ -89,7 +87,7 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
 
     ``able``: the nodes that reach the root's disk. Without another one every node would wait for the root: Error.
     """
-    ready = [m.number for m in members if m.online and not m.standby and not m.serves and m.number in able]
+    ready = list_successors(members, able)
     if target is None and ready:
         return ready[0]
     if target not in ready:
@@ -101,7 +99,7 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
 def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) -> str:
     """Move the root to the node ``target``, or to any other that can serve it, and return the line to print.
 
-    Programs on all nodes wait a few seconds meanwhile. ``able``, and when this is an Error: see choose_server().
+    Programs on all nodes wait a few seconds meanwhile. Error if the root does not arrive; for ``able`` see choose_server().
     """
     members = query_engine()
     if target and any(member.serves and member.number == target.number for member in members):
@@ -118,18 +116,23 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
         # The root would move back when that node returns after a failure.
         run.run([IN_LAYER, "crm_resource", "--resource", "root", "--clear"], timeout=run.PATIENCE_S)
     now = [member.number for member in query_engine() if member.serves]
-    return f"the root is served by node {now[0]} now" if now else "no node serves the root"
+    if now != [number]:
+        server = f"node {now[0]}" if now else "no node"
+        raise Error(
+            f"node {number}: has not taken the root; {server} serves it",
+            hint=f"onnode {number} dmesg; try again after a minute",
+        )
+    return f"the root is served by node {number} now"
 
 
 def set_standby(able: Collection[int], node: Node, standby: bool, *, dry: bool = False) -> str:
     """Keep the root from ``node`` until its next start, or end that; return the line to print.
 
-    If it serves the root, another one takes it: see choose_server() for ``able``, and when this is an Error.
+    If it serves the root, another one takes it: see move_root() for ``able``, and when this is an Error.
     """
-    if standby:
-        members = query_engine()
-        if any(member.serves and member.number == node.number for member in members):
-            choose_server(members, able)
+    # Standby alone would leave the root to nobody if the next node fails to serve it.
+    if standby and any(member.serves and member.number == node.number for member in query_engine()):
+        move_root(able, None, dry=dry)
     text = f"node {node.number} {'does not serve the root until ssi-failover unstandby' if standby else 'may serve the root'}"
     if dry:
         return f"would be: {text}"
@@ -194,13 +197,18 @@ def _read_presence(node: Node) -> bytes:
     )
 
 
+def has_ended() -> bool:
+    """Return True if end_takeovers() has ended the engine on this node."""
+    return _ENDED.exists()
+
+
 def end_takeovers(living: Iterable[int]) -> list[str]:
     """End the engine on the ``living`` nodes, but not the root's server: the whole cluster goes down, and its last node has no majority.
 
     Return a line for each node whose engine does not end. There is no way back: the server is not watched any more, so it must go down,
     too, before another node takes the root.
     """
-    if not _ENDED.exists():  # an earlier call was interrupted
+    if not has_ended():  # an earlier call was interrupted
         run.run([IN_LAYER, "crm_attribute", "--name", "maintenance-mode", "--update", "true"], timeout=run.PATIENCE_S)
     lines = run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S).decode().splitlines()
     members = {int(line.split()[0]) for line in lines}

@@ -1,14 +1,16 @@
-"""Changes of the table that root failover cannot follow; for those that it can see failover_update."""
+"""Members that root failover cannot do without; for the changes of the table that it can follow see failover_update."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from openssi.cluster import failover_settings
 from openssi.cluster.clustertab import Node
+from openssi.cluster.configuration import Cluster
 from openssi.cluster.engine_members import MEMBERS_HINT, parse_engine_view
 from openssi.cluster.failover_settings import IN_LAYER, LAYER, MEMBERS
+from openssi.cluster.remote_commands import format_ranges
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd import codecs
@@ -64,3 +66,18 @@ def _list_roles(root: Path, number: int) -> list[bool]:
         lists.append(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S))
     views = [parse_engine_view(text.decode()) for text in lists]
     return [view.members[number][1] for view in views if number in view.members]
+
+
+def require_members_for_start(cluster: Cluster, living: Collection[int]) -> None:
+    """Raise Error if, after a restart of the ``living`` nodes, the engine would not serve the root before another member is back."""
+    settings = failover_settings.read_failover_settings(cluster.root)
+    if settings is None:
+        return
+    members = [node for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)]
+    absent = [node.number for node in members if node.number not in living]
+    lacks_copy = settings.copies and any(settings.partitions_of(number) for number in absent)
+    if absent and (lacks_copy or 2 * len(absent) >= len(members) + bool(settings.witness_host)):
+        raise Error(
+            f"node {format_ranges(absent)}: not up, and the cluster would wait for it after the restart",
+            hint="start it first; or --force, and see ssi.alone in README.hardmounts",
+        )

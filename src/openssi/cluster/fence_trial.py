@@ -5,7 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from openssi.cluster import configuration, failover, failover_settings, membership, power_control, remote_commands
+from openssi.cluster import (
+    configuration,
+    engine_members,
+    failover,
+    failover_settings,
+    membership,
+    power_control,
+    remote_commands,
+)
 from openssi.cluster.configuration import Cluster
 from openssi.core.errors import Error
 
@@ -76,7 +84,7 @@ def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], war
 
 def _require_spare_node(cluster: Cluster, number: int) -> str:
     """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
-    if failover_settings.is_member(cluster.root):
+    if engine_members.query_engine_view(cluster.init_node.number):
         raise Error("the engine runs until the whole cluster restarts", hint="ssi-shutdown -r")
     if number == configuration.this_node_number(cluster.root):
         raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")

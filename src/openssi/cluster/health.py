@@ -19,10 +19,11 @@ from openssi.cluster import (
     differences,
     failover,
     failover_settings,
+    failover_state,
     fstab,
     interfaces,
     link_repair,
-    root_copies,
+    localboot,
     service_address,
 )
 from openssi.cluster.configuration import Cluster
@@ -374,14 +375,25 @@ def _names_root(patterns: Iterable[str], client: str) -> bool:
     return False
 
 
+def _check_boot_devices(cluster: Cluster) -> Iterator[Problem]:
+    for node in cluster.nodes:
+        if localboot.has_unfinished_update(cluster, node):
+            yield Problem(
+                "boot devices", f"node {node.number}: the last update of {node.bootdev} did not finish", "ssi-ksync"
+            )
+
+
 def _check_failover(cluster: Cluster) -> Iterator[Problem]:
     settings = failover_settings.read_failover_settings(cluster.root)
     if settings and not failover.is_layer_current(cluster, settings):
         yield Problem("failover", "the members' boot image has older programs than this system", "ssi-failover update")
-    if settings and settings.copies and failover_settings.is_member(cluster.root):
-        other = root_copies.query_other_copy(cluster.init_node.number)
-        if other:
-            yield Problem("failover", f"the other copy of the root cannot be served: {other}", "see README.drbd")
+    if bool(settings) != failover_settings.is_member(cluster.root):
+        text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
+        yield Problem("failover", text, "ssi-shutdown -r")
+    elif settings:
+        state = failover_state.query_failover_state(settings)
+        for line in failover_state.list_failover_warnings(cluster, state):
+            yield Problem("failover", line, "see ssi-failover")
 
 
 _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
@@ -398,5 +410,6 @@ _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
     "journals": _check_journals,
     "apparmor": _check_denials,
     "ssh": _check_ssh,
+    "boot devices": _check_boot_devices,
     "failover": _check_failover,
 }

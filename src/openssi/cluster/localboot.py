@@ -109,6 +109,11 @@ def _configuration(cluster: Cluster, node: Node) -> Path:
     return configuration.node_directory(cluster.root, node.number) / "grub.cfg"
 
 
+def has_unfinished_update(cluster: Cluster, node: Node) -> bool:
+    """Return True if the last update of the node's boot device has failed, or still runs."""
+    return has_boot_device(cluster, node) and _configuration(cluster, node).with_suffix(".new").exists()
+
+
 def read_outdated_kernel(cluster: Cluster, node: Node) -> str:
     """Return the kernel that the node's boot device starts if another is chosen for the node, else an empty text."""
     if not has_boot_device(cluster, node):

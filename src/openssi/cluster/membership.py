@@ -27,6 +27,7 @@ NEVERUP, COMINGUP, UP, SHUTDOWN, GOINGDOWN, UCLEANUP, DOWN = (
     "NEVERUP", "COMINGUP", "UP", "SHUTDOWN", "GOINGDOWN", "UCLEANUP", "DOWN",
 )  # fmt: skip
 LIVING = (COMINGUP, UP, SHUTDOWN, GOINGDOWN)
+LEFT = "left the cluster"  # the cause of DOWN after a shutdown
 
 
 @dataclass(frozen=True)
@@ -83,7 +84,7 @@ def _state_and_cause(status: str, tag: str) -> tuple[str, str]:
         return (tag if tag in LIVING else UP), "reported by the node"
     if status == "leaving":
         return GOINGDOWN, "leaving the cluster"
-    return DOWN, "left the cluster" if status == "left" else "not reachable"
+    return DOWN, LEFT if status == "left" else "not reachable"
 
 
 def read_members(root: Path) -> dict[int, Member]:

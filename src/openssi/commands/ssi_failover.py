@@ -10,13 +10,14 @@ from dataclasses import replace
 
 from openssi.cluster import (
     configuration,
+    engine_votes,
     failover,
     failover_engine,
     failover_settings,
+    failover_state,
     failover_update,
     fence_trial,
     localboot,
-    moved_filesystems,
     remote_commands,
     root_conversion,
     root_copies,
@@ -136,6 +137,7 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
             node = cluster.find(options.node)
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
                 raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
+            engine_votes.require_majority_without(cluster.root, [node.number], "ssi-failover")
             print(failover_engine.fence_node(node, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
@@ -144,7 +146,7 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
 def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
     if options.action == "test":
         fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
-    elif options.action in ("move", *_OF_A_NODE):
+    elif options.action in ("move", "update", *_OF_A_NODE):
         raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
     else:
         print(json.dumps({"on": False}) if options.json else "root failover is off: ssi-failover on")
@@ -174,37 +176,22 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
             "this node did not boot with the HA layer",
             hint=f"ask on node {cluster.init_node.number}; after ssi-failover on, restart the cluster: ssi-shutdown -r",
         )
-    report = failover_engine.read_engine_report()
-    members = failover_engine.parse_engine_report(report)
-    serving = [member.number for member in members if member.serves]
-    ready_nodes = [member.number for member in members if member.online and not member.serves]
-    others = [number for number in ready_nodes if settings.partitions_of(number)]
-    other = root_copies.query_other_copy(serving[0], others) if settings.copies and serving else ""
+    state = failover_state.query_failover_state(settings)
+    status = 0 if state.server else 1
     if as_json:
-        print(json.dumps({"on": True, "members": [vars(member) for member in members], "other-copy": other or None}))
-        return 0 if serving else 1
-    for member in members:
+        record = {"on": True, "members": [vars(member) for member in state.members]}
+        print(json.dumps(record | {"other-copy": state.other_copy or None, "witness-votes": state.witness_votes}))
+        return status
+    for member in state.members:
         ready = "on standby" if member.standby else "ready"
         words = "serves the root" if member.serves else ready if member.online else "down"
         able = member.number in _able(cluster)
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")
-        if failover_engine.awaits_administrator(cluster.root, member.number):
-            print_warning(
-                f"the engine waits for it, or for: ssi-failover takeover --i-have-switched-it-off {member.number}"
-            )
-    for line in moved_filesystems.list_missing(cluster) if serving else []:
-        print_warning(f"node {serving[0]} cannot mount {line}")
-    for line in failover_engine.list_failed_fences(report):
-        print_warning(line)
-    if other:
-        print_warning(f"the other copy of the root cannot be served: {other}")
-    voters = [member.online for member in members]
     if settings.witness_host:
-        voters.append(failover_engine.witness_votes())
-        print(f"witness {settings.witness_host}: {'votes' if voters[-1] else 'does not answer'}")
-    if sum(voters) <= (1 if settings.is_pair(members) else len(voters) // 2 + 1):
-        print_warning(f"{sum(voters)} of {len(voters)} vote: the next failure stops the cluster")
-    return 0 if serving else 1
+        print(f"witness {settings.witness_host}: {'votes' if state.witness_votes else 'does not answer'}")
+    for line in failover_state.list_failover_warnings(cluster, state):
+        print_warning(line)
+    return status
 
 
 def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:

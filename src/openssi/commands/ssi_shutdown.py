@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import argparse
-import errno
-import itertools
 import json
-import socket
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from pathlib import Path
 
 from openssi.cluster import (
     configuration,
+    ending_nodes,
+    engine_votes,
     failover,
     failover_engine,
+    failover_members,
     failover_settings,
     membership,
     node_sets,
@@ -24,7 +22,6 @@ from openssi.cluster import (
     remote_commands,
 )
 from openssi.cluster.cluster_view import acting_init_node
-from openssi.cluster.clustertab import Node
 from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
@@ -62,7 +59,7 @@ def _parser() -> Parser:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="go on without nodes that are not down in time, as always when root failover ends with the cluster",
+        help="go on without nodes that are not down in time, and with -h or -r without members that root failover needs",
     )
     return parser
 
@@ -87,10 +84,16 @@ def main(argv: Sequence[str]) -> int:
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
-    if configuration.this_node_number(root) != first and not options.dry_run:
+    if [first] in steps and options.reboot and not options.force and not failover_engine.has_ended():
+        failover_members.require_members_for_start(cluster, living_numbers)
+    if configuration.this_node_number(root) != first:
         # The connection ends with this node, and would take along a command that has the init node still to do.
-        apart = ["systemd-run", "--collect", "--unit", "ssi-shutdown"] if [first] in steps else []
+        apart = (
+            ["systemd-run", "--collect", "--unit", "ssi-shutdown"] if [first] in steps and not options.dry_run else []
+        )
         return run.run_interactive([remote_commands.ONNODE, str(first), *apart, "ssi-shutdown", *argv])
+    if [first] not in steps and failover_settings.is_member(root) and not options.force:
+        engine_votes.require_majority_without(root, steps[0], "see ssi-failover; --force goes on")
     verb = "poweroff" if options.halt else "reboot"
     if first in targets and [first] not in steps:
         print(f"node {first} stays up: it has the root of the nodes that do")
@@ -110,9 +113,11 @@ def main(argv: Sequence[str]) -> int:
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:
-            others = [node for node in cluster.nodes if node.number in set(living_numbers) - {first}]
-            _wait_for_kernels(root, others, end)
+            left = [node.number for node in cluster.nodes if ending_nodes.has_left(root, node.number)]
+            _wait_for_kernels(cluster, {*living_numbers, *left} - {first}, end, force=True)
         _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
+    if options.halt and [first] not in steps:
+        _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
     return 0
 
 
@@ -189,8 +194,11 @@ def _release_member(root: Path, number: int) -> None:
             return
         serves = members[number]["serves"]
         # Without the majority all members reset themselves.
-        if absent := [n for n, member in members.items() if n != number and not member["online"]]:
+        ending = ending_nodes.list_ending_nodes(root)  # --force has gone on without them
+        if absent := [n for n, member in members.items() if n != number and (n in ending or not member["online"])]:
             reason = f"node {remote_commands.format_ranges(absent)} does not vote"
+        elif report["witness-votes"] is False:
+            reason = "the witness does not vote"
         elif serves and report["other-copy"]:
             reason = "the other copy of the root is not complete"
         elif serves and moved:
@@ -245,30 +253,14 @@ def _step(
         )
 
 
-def _wait_for_kernels(root: Path, nodes: Sequence[Node], end: float) -> None:
-    """Wait for ``nodes`` until time.monotonic() is ``end``: they are DOWN when their agent has stopped, but need the root as long as they run."""
-
-    def is_late(node: Node) -> bool:
-        while is_answering(node.ip):
-            with suppress(Error, KeyError):  # --force works without membership
-                if membership.read_members(root)[node.number].state in (membership.COMINGUP, UP):  # again
-                    return False
-            if time.monotonic() >= end:
-                return True
-            time.sleep(0.5)
-        return False
-
-    with ThreadPoolExecutor(len(nodes) or 1) as pool:
-        late = [node.number for node in itertools.compress(nodes, pool.map(is_late, nodes))]
-    if late:
-        print(f"node {remote_commands.format_ranges(late)}: still runs: going on without it", flush=True)
-
-
-def is_answering(address: str) -> bool:
-    """Return True if a kernel has ``address``: it accepts or refuses a connection to the port of ssh, which no node's firewall closes."""
-    with socket.socket() as probe:
-        probe.settimeout(2.5)  # TCP tries again after a second
-        return probe.connect_ex((address, 22)) in (0, errno.ECONNREFUSED)
+def _wait_for_kernels(cluster: configuration.Cluster, numbers: set[int], end: float, *, force: bool) -> None:
+    """Wait for nodes that are DOWN; one that still runs at the monotonic time ``end`` is an Error, or with ``force`` a line."""
+    nodes = [node for node in cluster.nodes if node.number in numbers]
+    if late := ending_nodes.wait_for_kernels(cluster.root, nodes, end):
+        message = f"node {remote_commands.format_ranges(late)}: still runs"
+        if not force:
+            raise Error(message, hint="it is DOWN, but its address answers: look at its console")
+        print(f"{message}: going on without it", flush=True)
 
 
 def _wait(

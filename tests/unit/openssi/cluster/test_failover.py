@@ -231,19 +231,6 @@ def test_a_means_of_fencing_that_the_engine_cannot_use_is_named(state: bytes, sa
     assert failover_engine.list_failed_fences(report) == says
 
 
-@pytest.mark.parametrize(("device", "votes"), [("A,V,NMW", True), ("NA,NV,NMW", False), ("A,NV,NMW", False)])
-def test_the_witness_outside_votes_if_it_is_alive(device: str, votes: bool) -> None:
-    report = f"""Flags:            Quorate Qdevice
-
-Membership information
-----------------------
-    Nodeid      Votes    Qdevice Name
-         1          1 {device:>10} node1 (local)
-         0          1            Qdevice
-"""  # corosync-quorumtool -s of corosync 3.1
-    assert failover_engine.parse_witness_vote(report) == votes
-
-
 def test_the_root_is_given_away_only_to_a_node_that_can_take_it() -> None:
     members = [EngineMember(1, True, True), EngineMember(2, True, False), EngineMember(3, True, False)]
     assert failover_engine.choose_server(members, {1, 2}) == failover_engine.choose_server(members, {1, 2}, 2) == 2

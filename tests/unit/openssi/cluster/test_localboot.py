@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support import clusters
 
-from openssi.cluster import fstab, localboot, remote_commands
+from openssi.cluster import fstab, health, localboot, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
 from openssi.cluster.remote_commands import UNREACHED, NodeResult
@@ -97,6 +99,19 @@ def test_a_boot_device_that_the_node_refuses_is_refused(
     monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: NodeResult(2, status, output))
     with pytest.raises(Error, match=expected):
         localboot.stable_device_name(Node(2, "10.0.0.2", "52:54:00:00:00:02", "P"), "/dev/sda1")
+
+
+def test_a_failed_update_of_a_boot_device_is_a_problem_until_one_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = clusters.make_members(tmp_path)
+    cluster = replace(cluster, nodes=tuple(replace(node, bootdev="UUID=1") for node in cluster.nodes))
+    statuses = [0, 1]
+    monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: NodeResult(2, statuses.pop(), b""))
+    monkeypatch.setattr(health, "_CHECKS", {"boot devices": health._CHECKS["boot devices"]})
+    for texts in (["node 2: the last update of UUID=1 did not finish"], []):
+        localboot.refresh_boot_device(cluster, cluster.node(2), print)
+        assert [problem.text for problem in health.check_cluster(cluster)] == texts
 
 
 @pytest.mark.parametrize("uuid", ["1b2c-0a", "ABCD-1234"])

@@ -9,7 +9,7 @@ import pytest
 from support.commands import invoke
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import configuration, membership, node_sets, parallel_commands, remote_commands
+from openssi.cluster import configuration, ending_nodes, membership, node_sets, parallel_commands, remote_commands
 from openssi.cluster.membership import History
 from openssi.commands import cluster, onall, record_transitions, ssi_chnode, ssi_rmnode, ssi_shutdown
 from openssi.core.errors import Error
@@ -125,7 +125,7 @@ def test_a_node_that_hangs_keeps_the_others_up_only_without_force(
     tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(ssi_shutdown, "_STATE", "true")
-    monkeypatch.setattr(ssi_shutdown, "is_answering", lambda _: True)
+    monkeypatch.setattr(ending_nodes, "is_answering", lambda _: True)
     assert invoke(monkeypatch, ssi_shutdown, "-h", "--timeout", "0.1") == 1
     printed = capsys.readouterr()
     assert "node 1: poweroff" not in printed.out

@@ -15,7 +15,16 @@ from support import machine_tree
 from support.clusters import EARTH, create_cluster
 from support.commands import invoke
 
-from openssi.cluster import boot_services, cluster_view, configuration, membership, nodes, placement, service_address
+from openssi.cluster import (
+    boot_services,
+    cluster_view,
+    configuration,
+    ending_nodes,
+    membership,
+    nodes,
+    placement,
+    service_address,
+)
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
 from openssi.cluster.placement import LoadlevelSettings
@@ -29,6 +38,7 @@ from openssi.netboot import dhcp
 @pytest.fixture
 def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
+    monkeypatch.setattr(ending_nodes, "is_answering", lambda _: False)
     nodes.add_node(create_cluster(machine_tree.bootable(machine_tree.make(tmp_path))), EARTH)
     return tmp_path
 
@@ -90,6 +100,23 @@ def test_a_node_that_is_down_goes(tree: Path, monkeypatch: pytest.MonkeyPatch, s
     membership.History(tree).append(2, UP, DOWN, "test")
     assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == 0
     assert numbers(tree) == [1]
+
+
+@pytest.mark.parametrize(("patience", "status", "remaining"), [(3600, 0, [1]), (0, 1, [1, 2])])
+def test_a_node_that_has_left_keeps_its_files_while_it_runs(
+    patience: int,
+    status: int,
+    remaining: list[int],
+    tree: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    seen(tree, "left", UP)
+    monkeypatch.setattr(cluster_view, "_PATIENCE_S", patience)
+    monkeypatch.setattr(ending_nodes, "is_answering", Mock(side_effect=[True, False]))
+    assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == status
+    assert "node 2 (earth) is still running" in capsys.readouterr()[status]
+    assert numbers(tree) == remaining
 
 
 def test_without_membership_the_state_is_unknown_and_the_node_stays(

@@ -12,6 +12,8 @@ from support.commands import run_command
 
 from openssi.cluster import (
     configuration,
+    engine_members,
+    engine_votes,
     failover,
     failover_engine,
     failover_settings,
@@ -62,6 +64,8 @@ def test_a_dry_run_changes_nothing(
     members = [EngineMember(number, online=True, serves=number == 1) for number in (1, 2, 3)]
     monkeypatch.setattr(failover, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
     monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
+    monkeypatch.setattr(membership, "read_members", lambda _: {})
+    monkeypatch.setattr(engine_votes, "query_votes", lambda: engine_votes.Votes(frozenset({1, 2, 3}), False, 3, 2))
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
     monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
     before = machine_tree.picture(tmp_path)
@@ -89,6 +93,7 @@ def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys:
         ("3", "hangs", ["watchdog 3"], 1, "node 3: not back"),
         ("2", "off", ["on 2"], 1, "may its user switch the power"),
         ("2 --dry-run", "", [], 0, "its management board answers node 1, 2\nwould reset node 2"),
+        ("3 --dry-run", "", [], 0, "node 3: has a watchdog: iTCO_wdt\nwould reset node 3"),
         ("1", "", [], 0, "node 1: serves the root, so it is not reset"),
         ("2", "status", [], 1, "node 1: cannot switch the power of node 2"),
         ("2", "watchdog", [], 1, "node 2: no watchdog"),
@@ -131,7 +136,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
     monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda nodes, argv, **_: [answer(n, argv) for n in nodes])
     monkeypatch.setattr(membership, "read_members", read_members)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if trouble == "typed there" else 1)
-    monkeypatch.setattr(failover_settings, "is_member", lambda _: trouble == "engine")
+    monkeypatch.setattr(engine_members, "query_engine_view", lambda number: number == 1 and trouble == "engine")
     monkeypatch.setattr(fence_trial, "_NOTICED_S", 0)
     monkeypatch.setattr(fence_trial, "_BOOT_S", 0)
     assert run_command("ssi-failover", ["test", *words.split()], monkeypatch) == status
@@ -139,11 +144,11 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
     assert given == orders
 
 
-@pytest.mark.parametrize("action", ["move", "standby", "unstandby"])
+@pytest.mark.parametrize("action", ["move", "update", "standby", "unstandby"])
 def test_an_order_for_the_engine_fails_while_root_failover_is_off(
     action: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run_command("ssi-failover", [action, "2"], monkeypatch) == 1
+    assert run_command("ssi-failover", [action, "2"] if "standby" in action else [action], monkeypatch) == 1
     assert f"{action}: root failover is off" in capsys.readouterr().err
 
 

@@ -12,12 +12,15 @@ from support.commands import invoke
 
 from openssi.cluster import (
     configuration,
+    ending_nodes,
+    engine_votes,
     failover_engine,
     failover_settings,
     membership,
     parallel_commands,
     remote_commands,
 )
+from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
@@ -29,6 +32,7 @@ class Machines:
 
     root: Path
     server: int = 1
+    witness: bool | None = None
     down: set[int] = field(default_factory=set)
     absent: set[int] = field(default_factory=set)
     off: set[int] = field(default_factory=set)
@@ -38,7 +42,13 @@ class Machines:
     def read_members(self, _: Path) -> dict[int, Member]:
         down, self.down = self.down | self.off, set()
         return {
-            n: Member(n, DOWN if n in down else UP, "", "init" if n == self.server else "node", "")
+            n: Member(
+                n,
+                DOWN if n in down else UP,
+                membership.LEFT if n in down else "",
+                "init" if n == self.server else "node",
+                "",
+            )
             for n in (1, 2, 3, 4)
         }
 
@@ -60,7 +70,12 @@ class Machines:
         copy = self.copies.pop() if self.copies else None
         return [
             json.dumps(
-                {"on": (self.root / failover_settings.SETTINGS).exists(), "members": members, "other-copy": copy}
+                {
+                    "on": (self.root / failover_settings.SETTINGS).exists(),
+                    "members": members,
+                    "other-copy": copy,
+                    "witness-votes": self.witness,
+                }
             )
         ]
 
@@ -71,7 +86,7 @@ class Machines:
 
 @pytest.fixture
 def machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machines:
-    monkeypatch.setattr(ssi_shutdown, "is_answering", lambda _: False)
+    monkeypatch.setattr(ending_nodes, "is_answering", lambda _: False)
     with (cluster_tree / configuration.TABLE).open("a") as table:
         table.writelines(f"{n}\t10.0.0.{n}\t52:54:00:00:00:0{n}\tP\t0\t-\n" for n in (3, 4))
     played = Machines(cluster_tree)
@@ -135,6 +150,79 @@ def test_with_root_failover_every_node_is_rebooted_and_none_while_it_serves(
     assert ", ".join(machines.events) == events
 
 
+@pytest.mark.parametrize(
+    ("line", "off", "status"),
+    [
+        ("-r -x 1", set(), 1),
+        ("-r -x 1 --dry-run", set(), 1),
+        ("-r -x 1 --force", set(), 0),
+        ("-h -n 2,4", set(), 0),
+        ("-h -n 2", {3}, 1),
+        ("-h -n 4", {3}, 0),
+    ],
+)
+def test_the_nodes_that_stay_up_keep_the_majority(
+    line: str, off: set[int], status: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machines.use_failover()
+    machines.off = off
+    monkeypatch.setattr(
+        engine_votes, "query_votes", lambda: engine_votes.Votes(frozenset({1, 2, 3} - off), False, 3, 2)
+    )
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == status
+    assert bool(machines.events) == (status == 0)
+
+
+@pytest.mark.parametrize("line", ["-r -n 2", "--rolling -n 2 --force"])
+def test_the_vote_of_a_member_that_shuts_down_is_not_counted_on(
+    line: str, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machines.use_failover()
+    members = machines.read_members(machines.root) | {3: Member(3, DOWN, membership.LEFT, "node", "")}
+    monkeypatch.setattr(membership, "read_members", lambda _: members)
+    monkeypatch.setattr(engine_votes, "query_votes", lambda: engine_votes.Votes(frozenset({1, 2, 3}), False, 3, 2))
+    monkeypatch.setattr(ssi_shutdown, "_UP_S", 0.0)
+    assert invoke(monkeypatch, ssi_shutdown, *line.split(), "-t", "0.1") == 1
+    assert machines.events == []
+
+
+@pytest.mark.parametrize(
+    ("settings", "line", "status"),
+    [
+        (FailoverSettings("UUID=1"), "-r", 1),
+        (FailoverSettings("UUID=1"), "-r --force", 0),
+        (FailoverSettings("UUID=1"), "-h", 0),
+        (FailoverSettings("UUID=1", (3,)), "-r", 0),
+        (FailoverSettings("UUID=1", witness_host="10.0.0.9"), "-r", 0),
+        (FailoverSettings("UUID=1", (3,), copies=(Copy(1, "PARTUUID=1"), Copy(2, "PARTUUID=2"))), "-r", 1),
+    ],
+)
+def test_the_cluster_is_not_restarted_if_it_would_wait_for_a_lost_member(
+    settings: FailoverSettings,
+    line: str,
+    status: int,
+    machines: Machines,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    (machines.root / failover_settings.SETTINGS).write_text(settings.text)
+    monkeypatch.setattr(failover_settings, "takes_part", lambda _, node: node.number in (1, 2, *settings.witnesses))
+    machines.off = {2}
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == status
+    assert bool(machines.events) != ("node 2: not up, and the cluster would wait" in capsys.readouterr().err)
+
+
+def test_no_member_is_rebooted_without_the_witness(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    machines.witness = False
+    monkeypatch.setattr(ssi_shutdown, "_UP_S", 0.0)
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
+    assert "node 2: not rebooted: the witness does not vote" in capsys.readouterr().err
+    assert machines.events == []
+
+
 def test_no_member_is_rebooted_while_another_is_missing_or_failover_is_about_to_end(
     machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -149,7 +237,9 @@ def test_no_member_is_rebooted_while_another_is_missing_or_failover_is_about_to_
     assert machines.events == []
 
 
-@pytest.mark.parametrize(("line", "program"), [("-h", "systemd-run"), ("-h -n 3", "ssi-shutdown")])
+@pytest.mark.parametrize(
+    ("line", "program"), [("-h", "systemd-run"), ("-h -n 3", "ssi-shutdown"), ("-h --dry-run", "ssi-shutdown")]
+)
 def test_the_end_of_the_cluster_does_not_depend_on_the_node_where_it_is_typed(
     machines: Machines, monkeypatch: pytest.MonkeyPatch, line: str, program: str
 ) -> None:
@@ -176,11 +266,35 @@ def test_the_init_node_waits_for_a_node_that_is_down_but_still_runs(
         machines.events.append("look")
         return machines.events.count("look") < 3
 
-    monkeypatch.setattr(ssi_shutdown, "is_answering", is_answering)
+    monkeypatch.setattr(ending_nodes, "is_answering", is_answering)
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 0
     assert machines.events[3:] == [*["look"] * looks, "reboot 1" if line == "-r" else "poweroff 1"]
 
 
+def test_the_init_node_waits_for_a_node_that_has_left_before_the_command(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.off.add(3)
+    monkeypatch.setattr(ending_nodes, "is_answering", lambda address: address == "10.0.0.3")
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.000001") == 0
+    assert capsys.readouterr().out.endswith("node 3: still runs: going on without it\nnode 1: poweroff\n")
+
+
+@pytest.mark.parametrize(("more", "status"), [("", 0), ("-t 0.000001", 1), ("-t 0.000001 --force", 0)])
+def test_the_power_off_of_one_node_is_waited_for(
+    more: str, status: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = [False, True, True]
+
+    def is_answering(_: str) -> bool:
+        machines.off.add(3)
+        return answers.pop()
+
+    monkeypatch.setattr(ending_nodes, "is_answering", is_answering)
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "-n", "3", *more.split()) == status
+    assert len(answers) == (2 if more else 0)
+
+
 def test_a_kernel_answers_with_or_without_a_server() -> None:
-    assert ssi_shutdown.is_answering("127.0.0.9")
-    assert not ssi_shutdown.is_answering("224.0.0.1")  # TCP sends nothing there
+    assert ending_nodes.is_answering("127.0.0.9")
+    assert not ending_nodes.is_answering("224.0.0.1")  # TCP sends nothing there

@@ -1,0 +1,57 @@
+"""Nodes that shut down: they are DOWN when their agent has left, but need the root as long as their kernel runs."""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import socket
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from openssi.cluster import membership
+from openssi.cluster.clustertab import Node
+from openssi.core.errors import Error
+
+
+def has_left(root: Path, number: int) -> bool:
+    """Return True if the agent of node ``number`` has stopped in order; False without membership."""
+    with suppress(Error, KeyError):
+        return membership.read_members(root)[number].cause == membership.LEFT
+    return False
+
+
+def list_ending_nodes(root: Path) -> set[int]:
+    """Return the nodes that have begun to shut down, and have not started anew; Error without membership."""
+    members = membership.read_members(root).values()
+    return {
+        m.number
+        for m in members
+        if m.state in (membership.SHUTDOWN, membership.GOINGDOWN) or m.cause == membership.LEFT
+    }
+
+
+def wait_for_kernels(root: Path, nodes: Sequence[Node], end: float) -> list[int]:
+    """Wait until each of ``nodes`` is silent or has started anew; return those that still run when time.monotonic() is ``end``."""
+
+    def is_late(node: Node) -> bool:
+        while is_answering(node.ip):
+            with suppress(Error, KeyError):
+                if membership.read_members(root)[node.number].state in (membership.COMINGUP, membership.UP):
+                    return False
+            if time.monotonic() >= end:
+                return True
+            time.sleep(0.5)
+        return False
+
+    with ThreadPoolExecutor(len(nodes) or 1) as pool:
+        return [node.number for node in itertools.compress(nodes, pool.map(is_late, nodes))]
+
+
+def is_answering(address: str) -> bool:
+    """Return True if a kernel has ``address``: it accepts or refuses a connection to the port of ssh, which no node's firewall closes."""
+    with socket.socket() as probe:
+        probe.settimeout(2.5)  # TCP tries again after a second
+        return probe.connect_ex((address, 22)) in (0, errno.ECONNREFUSED)

@@ -1,0 +1,55 @@
+"""The votes of the running HA engine, as corosync on this node counts them. Without the majority all members reset themselves."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from openssi.cluster import ending_nodes
+from openssi.cluster.failover_settings import IN_LAYER
+from openssi.cluster.remote_commands import format_ranges
+from openssi.core import run
+from openssi.core.errors import Error
+
+
+@dataclass(frozen=True)
+class Votes:
+    """The ``nodes`` that vote, and whether a ``witness`` outside does; of ``expected`` votes the cluster needs ``quorum``."""
+
+    nodes: frozenset[int]
+    witness: bool
+    expected: int
+    quorum: int
+
+    @property
+    def total(self) -> int:
+        """The number of votes that are cast."""
+        return len(self.nodes) + self.witness
+
+
+def query_votes() -> Votes:
+    """Return the votes; Error if corosync does not answer."""
+    # The exit status is not 0 without the majority.
+    _, output, _ = run.run_status([IN_LAYER, "corosync-quorumtool", "-s"], timeout=run.PATIENCE_S)
+    report = output.decode(errors="replace")
+    counts = re.search(r"^Expected votes: +(\d+)[\s\S]*^Quorum: +(\d+)", report, re.MULTILINE)
+    if counts is None:
+        raise Error("the HA engine does not report its votes", hint=f"{IN_LAYER} corosync-quorumtool -s")
+    devices = dict(re.findall(r"^ +([1-9]\d*) +1 +(\S+)", report, re.MULTILINE))  # node 0 is the witness
+    witness = any(flags.startswith("A,V,") for flags in devices.values())  # alive, and votes
+    return Votes(frozenset(map(int, devices)), witness, int(counts[1]), int(counts[2]))
+
+
+def require_majority_without(root: Path, numbers: Iterable[int], hint: str) -> None:
+    """Raise Error with ``hint`` if the members that are left without the nodes ``numbers`` would reset themselves."""
+    votes = query_votes()
+    going = votes.nodes.intersection(numbers)
+    left = len(votes.nodes - going - ending_nodes.list_ending_nodes(root)) + votes.witness
+    if going and left < votes.quorum:
+        raise Error(
+            f"node {format_ranges(sorted(going))}: needed by root failover: "
+            f"{left} of {votes.expected} votes would be left, which stops the cluster",
+            hint=hint,
+        )

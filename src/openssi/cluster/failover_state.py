@@ -1,0 +1,68 @@
+"""Root failover at one moment, as a member sees it, and what would keep it from surviving the next failure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from openssi.cluster import engine_votes, failover_engine, moved_filesystems, root_copies
+from openssi.cluster.configuration import Cluster
+from openssi.cluster.failover_settings import FailoverSettings
+
+
+@dataclass(frozen=True)
+class FailoverState:
+    """``server`` is None while no member serves the root; ``other_copy``: see query_other_copy().
+
+    ``witness_votes`` is None without a witness outside of the cluster.
+    """
+
+    members: list[failover_engine.EngineMember]
+    server: int | None
+    votes: engine_votes.Votes
+    witness_votes: bool | None
+    other_copy: str
+    failed_fences: list[str]
+    in_maintenance: bool
+
+
+def query_failover_state(settings: FailoverSettings) -> FailoverState:
+    """Ask the engine on this node; Error if it does not answer."""
+    report = failover_engine.read_engine_report()
+    members = failover_engine.parse_engine_report(report)
+    server = next((member.number for member in members if member.serves), None)
+    others = [m.number for m in members if m.online and not m.serves and settings.partitions_of(m.number)]
+    other_copy = root_copies.query_other_copy(server, others) if settings.copies and server else ""
+    votes = engine_votes.query_votes()
+    witness_votes = votes.witness if settings.witness_host else None
+    return FailoverState(
+        members,
+        server,
+        votes,
+        witness_votes,
+        other_copy,
+        failover_engine.list_failed_fences(report),
+        failover_engine.is_in_maintenance(report),
+    )
+
+
+def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[str]:
+    """Yield a line for each thing in ``state`` that needs the administrator."""
+    if state.in_maintenance:
+        yield "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
+    for number in (member.number for member in state.members if not member.online):
+        yield f"the engine does not run on node {number}"
+    for number in (member.number for member in state.members):
+        if failover_engine.awaits_administrator(cluster.root, number):
+            yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
+    for line in moved_filesystems.list_missing(cluster) if state.server else []:
+        yield f"node {state.server} cannot mount {line}"
+    yield from state.failed_fences
+    if state.other_copy:
+        yield f"the other copy of the root cannot be served: {state.other_copy}"
+    if not failover_engine.list_successors(state.members, {node.number for node in cluster.nodes if node.initnode}):
+        yield "no other node can take the root now"
+    if state.witness_votes is False:
+        yield "the witness does not vote"
+    if state.votes.total <= state.votes.quorum:
+        yield f"{state.votes.total} of {state.votes.expected} vote: the next failure stops the cluster"

@@ -1,0 +1,117 @@
+"""What the engine reports, as ssi-failover and monitoring see it: two nodes, with a witness outside or alone."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from support import clusters
+from support.commands import run_command
+
+from openssi.cluster import configuration, failover, failover_engine, failover_settings, health, membership
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core import run
+
+MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
+LAST = "2 of 3 vote: the next failure stops the cluster"
+NO_SUCCESSOR = "no other node can take the root now"
+
+
+@dataclass
+class Engine:
+    """``device`` has corosync's flags for the witness, if there is one; ``second`` the attributes of node 2 in the XML of crm_mon, which has ``more``."""
+
+    device: str = "A,V,NMW"
+    second: str = 'online="true"'
+    more: str = ""
+
+    def run_on(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        clusters.make_members(root)
+        settings = FailoverSettings("UUID=1", witness_host="10.0.0.9" if self.device else "")
+        (root / failover_settings.SETTINGS).write_text(settings.text)
+        report = f"""<result><nodes><node id="1" name="node1" online="true"/><node id="2" name="node2" {self.second}/></nodes>
+            <resource id="root" role="Started"><node name="node1"/></resource>{self.more}</result>"""
+        lines = [
+            "Node ID:          1",
+            f"Expected votes:   {3 if self.device else 2}",
+            f"Quorum:           {2 if self.device else 1}  ",
+            f"         1          1 {self.device:>10} node1 (local)",
+            f"         2          1 {self.device:>10} node2" if self.second else "",
+            "         0          1            Qdevice" if self.device else "",
+        ]
+        monkeypatch.setenv("OPENSSI_ROOT", str(root))
+        monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
+        monkeypatch.setattr(membership, "read_members", lambda _: {})
+        monkeypatch.setattr(failover, "is_layer_current", lambda *_: True)
+        monkeypatch.setattr(failover_engine, "read_engine_report", report.encode)
+        monkeypatch.setattr(run, "run_status", lambda *_, **__: (0, "\n".join(lines).encode(), b""))
+        monkeypatch.setattr(health, "_CHECKS", {"failover": health._CHECKS["failover"]})
+
+
+def check(root: Path) -> list[str]:
+    return [problem.text for problem in health.check_cluster(configuration.load_cluster(root))]
+
+
+@pytest.mark.parametrize(
+    ("engine", "warnings"),
+    [
+        (Engine(), []),
+        (Engine(device=""), []),
+        (Engine(device="A,NV,NMW"), ["the witness does not vote", LAST]),
+        (Engine(device="NA,NV,NMW"), ["the witness does not vote", LAST]),
+        (Engine(second=""), ["the engine does not run on node 2", NO_SUCCESSOR, LAST]),
+        (Engine(second='online="true" standby="true"'), [NO_SUCCESSOR]),
+        (Engine(more='<resource id="disk" role="Stopped"/>'), ["the engine cannot reserve the root's disk"]),
+        (Engine(more='<summary><cluster_options maintenance-mode="true"/></summary>'), [MAINTENANCE]),
+    ],
+)
+def test_monitoring_gets_the_warnings_of_the_status(
+    engine: Engine,
+    warnings: list[str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    engine.run_on(tmp_path, monkeypatch)
+    assert check(tmp_path) == warnings
+    assert run_command("ssi-failover", [], monkeypatch) == 0
+    assert capsys.readouterr().err.splitlines() == [f"warning: {line}" for line in warnings]
+
+
+def test_an_engine_that_is_silent_or_not_started_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    monkeypatch.setattr(run, "run_status", lambda *_, **__: (1, b"", b""))
+    assert "does not report its votes" in check(tmp_path)[0]
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: False)
+    assert check(tmp_path) == ["root failover begins with the next restart of the cluster"]
+
+
+@pytest.mark.parametrize(("device", "votes"), [("A,V,NMW", True), ("A,NV,NMW", False)])
+def test_a_fence_is_tried_only_while_the_witness_votes(
+    device: str, votes: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Engine(device).run_on(tmp_path, monkeypatch)
+    assert run_command("ssi-failover", ["--json"], monkeypatch) == 0
+    assert json.loads(capsys.readouterr().out)["witness-votes"] is votes
+    assert run_command("ssi-failover", ["test", "2", "--dry-run"], monkeypatch) == (0 if votes else 1)
+    assert ("would reset" if votes else "1 of 3 votes would be left") in "".join(capsys.readouterr())
+
+
+def test_an_engine_that_runs_after_off_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    (tmp_path / failover_settings.SETTINGS).unlink()
+    assert check(tmp_path) == ["root failover ends with the next restart of the cluster"]
+
+
+@pytest.mark.parametrize("order", ["move", "move 2", "standby 1"])
+def test_an_order_fails_if_the_root_comes_back_and_leaves_it_there(
+    order: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    words: list[str] = []
+    monkeypatch.setattr(run, "run", lambda argv, **_: words.extend(argv))
+    assert run_command("ssi-failover", order.split(), monkeypatch) == 1
+    assert "node 2: has not taken the root; node 1 serves it" in capsys.readouterr().err
+    assert words[-1] == "--clear" and "standby" not in words
