@@ -1,4 +1,4 @@
-"""Two installed machines without a witness, each with a copy of the root: a split brain and its cure."""
+"""Two installed machines without a witness, each with a copy of the root: an upgrade while they run, a split brain and its cure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support import planted_upgrade
 from support.installed_members import Members, open_lab
 from support.member_consoles import wait_for_more
 from support.waiting import eventually
@@ -21,6 +22,11 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
 PLACE = "/dev/vda1:/dev/sda2"  # of a copy and its metadata
 ASKS = "may still write to the root"
+# It creates, links and renames in dpkg's database; dpkg itself would run on the init node, and end with it.
+LOAD = (
+    "until [ -e /run/enough ]; do for verb in add remove; do "
+    "dpkg-divert --no-rename --$verb /srv/file || exit; sleep 2; done; done"
+)
 
 
 @pytest.fixture(scope="module")
@@ -103,3 +109,21 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
     members.wait_for_equal_copies()
     members.ok("ssi-failover move 2")
     members.ok("grep 1 /srv/only-1 && grep 2 /root/saved/mnt/srv/only-2 && test ! -e /srv/only-2", on=2)
+
+
+def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Members, project: Project) -> None:
+    members.needs("on")
+    name = planted_upgrade.find_next_kernel(project)
+    version = name.removeprefix("linux-image-")
+    members.install_packages(project.apt().download([name]))
+    members.ok(f"ssi-kernel set {version}")
+    members.ok("touch /usr/share/openssi/failover/layer/etc/upgraded")
+    members.ok("ssi-status --check | grep 'ssi-failover update' && ssi-failover update")
+    first = members.server(PAIR)
+    for on, other in ((first, 3 - first), (3 - first, first)):
+        members.ok(f"({LOAD}) >/run/load.log 2>&1 & true", on=on)
+        members.roll(on, [other], f"-x {on}")
+        members.ok("touch /run/enough && wait $! && grep -c Removing /run/load.log", on=on)
+        assert members.server(PAIR) == on
+        members.ok(f"uname -r | grep -Fx {version} && {IN_LAYER} ls /etc/upgraded", on=other)
+        members.wait_for_equal_copies()

@@ -117,13 +117,18 @@ class Members(Tour, InstalledMembers):
         self.until("cluster -v", rf"^{number}: UP .* node$", BOOT_S, on=3)
 
 
+def make_debian_disk(project: Project, directory: Path) -> Path:
+    """Return a disk with Debian, on which all that the tests need can be installed; the log goes into ``directory``."""
+    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
+    packages += ["openssi-witness", "corosync-qdevice", "open-iscsi", "tgt"]
+    return disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
+
+
 @contextmanager
 def open_lab(project: Project, root: Path, repository: Path, directory: Path) -> Iterator[Members]:
     """Yield machines that are off: Debian on the root's disk, empty disks in ``directory``, and ``repository`` to install from."""
     needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
-    packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
-    disk = disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
-    make_disks(directory, disk)
+    make_disks(directory, make_debian_disk(project, directory))
     with machines.Lab(directory, repository, nice=-10) as lab:  # as in tests/boot/test_failover.py
         steps = guide.read_guide(root, repository, lab.url, machines.CARD, machines.NETWORK)
         for name in ("CVIP", "loadlevel"):

@@ -16,13 +16,17 @@ SUFFIX = "+planted1"
 PIN = ("Package: *", "Pin: release o=Planted", "Pin-Priority: 1002")
 
 
-def plant_upgrade(project: Project, directory: Path) -> str:
-    """Make ``directory`` a flat repository of PACKAGES, and return the version of its kernel, as uname prints it.
-
-    The mirror need not have two versions of one kernel: the cloud kernel plays the next one.
-    """
+def find_next_kernel(project: Project) -> str:
+    """Return the package of the cloud kernel, which plays the next one: the mirror need not have two versions of one kernel."""
     apt = project.apt()
     (image,) = (word for word in apt.depends("linux-image-cloud-amd64").split() if word.startswith("linux-image-"))
+    return image
+
+
+def plant_upgrade(project: Project, directory: Path) -> str:
+    """Make ``directory`` a flat repository of PACKAGES, and return the version of its kernel, as uname prints it."""
+    apt = project.apt()
+    image = find_next_kernel(project)
     debs = apt.download([*PACKAGES, image])
     shutil.copy(debs.pop(image), directory)
     for name, deb in debs.items():
