@@ -246,7 +246,7 @@ def _step(
         return
     print(f"node {remote_commands.format_ranges(numbers)}: down after {time.monotonic() - started:.0f} s", flush=True)
     if rolling:
-        _wait(root, numbers, lambda word: word == UP, _UP_S, "up again", started)
+        _wait(root, numbers, lambda word: word == UP, limit + _UP_S, "up again", started)
         print(
             f"node {remote_commands.format_ranges(numbers)}: up again after {time.monotonic() - started:.0f} s",
             flush=True,
