@@ -6,14 +6,19 @@ import errno
 import itertools
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from openssi.cluster import membership
+from openssi.cluster import configuration, membership
 from openssi.cluster.clustertab import Node
+from openssi.cluster.membership import DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP
 from openssi.core.errors import Error
+
+_RUNNING = "still running"  # after its agent has left
+_GOING = (SHUTDOWN, GOINGDOWN, UCLEANUP, _RUNNING)
+_PATIENCE_S = 30.0  # a node that has stopped answering is DOWN after 7 to 15 seconds, and the hooks have their time
 
 
 def has_left(root: Path, number: int) -> bool:
@@ -26,11 +31,7 @@ def has_left(root: Path, number: int) -> bool:
 def list_ending_nodes(root: Path) -> set[int]:
     """Return the nodes that have begun to shut down, and have not started anew; Error without membership."""
     members = membership.read_members(root).values()
-    return {
-        m.number
-        for m in members
-        if m.state in (membership.SHUTDOWN, membership.GOINGDOWN) or m.cause == membership.LEFT
-    }
+    return {m.number for m in members if m.state in (SHUTDOWN, GOINGDOWN) or m.cause == membership.LEFT}
 
 
 def wait_for_kernels(root: Path, nodes: Sequence[Node], end: float) -> list[int]:
@@ -55,3 +56,30 @@ def is_answering(address: str) -> bool:
     with socket.socket() as probe:
         probe.settimeout(2.5)  # TCP tries again after a second
         return probe.connect_ex((address, 22)) in (0, errno.ECONNREFUSED)
+
+
+def require_down(cluster: configuration.Cluster, node: Node, say: Callable[[str], None]) -> None:
+    """Wait for ``node`` if it is going down; raise Error unless it is down or was never up."""
+    label = f"node {node.number} ({cluster.name_of(node.number)})"
+    end = time.monotonic() + _PATIENCE_S
+    announced = False
+    while (word := _read_state(cluster, node, label)) not in (DOWN, NEVERUP):
+        if word not in _GOING or time.monotonic() >= end:
+            remedy = f"{node.ip} answers: switch it off" if word == _RUNNING else f"ssi-shutdown -h -n {node.number}"
+            raise Error(f"{label} is {word}", hint=f"{remedy} first, or --force")
+        if not announced:
+            say(f"{label} is {word}: waiting for it to be {DOWN}")
+            announced = True
+        time.sleep(0.5)
+
+
+def _read_state(cluster: configuration.Cluster, node: Node, label: str) -> str:
+    try:
+        members = membership.read_members(cluster.root)
+    except Error as problem:
+        hint = "if it is switched off: --force"
+        raise Error(f"{label}: its state is unknown: {problem.message}", hint=hint) from None
+    if has_left(cluster.root, node.number) and is_answering(node.ip):
+        return _RUNNING
+    recorded = membership.latest_transitions(membership.read_history(cluster.root))
+    return membership.node_states([node.number], members, recorded)[node.number]

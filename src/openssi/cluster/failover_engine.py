@@ -197,7 +197,7 @@ def _read_presence(node: Node) -> bytes:
     )
 
 
-def has_ended() -> bool:
+def have_takeovers_ended() -> bool:
     """Return True if end_takeovers() has ended the engine on this node."""
     return _ENDED.exists()
 
@@ -208,7 +208,7 @@ def end_takeovers(living: Iterable[int]) -> list[str]:
     Return a line for each node whose engine does not end. There is no way back: the server is not watched any more, so it must go down,
     too, before another node takes the root.
     """
-    if not has_ended():  # an earlier call was interrupted
+    if not have_takeovers_ended():  # an earlier call was interrupted
         run.run([IN_LAYER, "crm_attribute", "--name", "maintenance-mode", "--update", "true"], timeout=run.PATIENCE_S)
     lines = run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S).decode().splitlines()
     members = {int(line.split()[0]) for line in lines}

@@ -16,9 +16,9 @@ from openssi.cluster import (
     nodes,
     obstacles,
 )
-from openssi.cluster.cluster_view import require_down
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
+from openssi.cluster.ending_nodes import require_down
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt

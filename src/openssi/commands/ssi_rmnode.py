@@ -14,7 +14,7 @@ from openssi.cluster import (
     nodes,
     placement,
 )
-from openssi.cluster.cluster_view import require_down
+from openssi.cluster.ending_nodes import require_down
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt

@@ -84,7 +84,7 @@ def main(argv: Sequence[str]) -> int:
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
-    if [first] in steps and options.reboot and not options.force and not failover_engine.has_ended():
+    if [first] in steps and options.reboot and not options.force and not failover_engine.have_takeovers_ended():
         failover_members.require_members_for_start(cluster, living_numbers)
     if configuration.this_node_number(root) != first:
         # The connection ends with this node, and would take along a command that has the init node still to do.

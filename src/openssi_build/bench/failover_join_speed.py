@@ -6,13 +6,12 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from rich.console import Console
-
 from openssi.core import run
 from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build import build
 from openssi_build.bench.boot_stages import compare_boots, time_boot
 from openssi_build.bench.measure import print_rows
+from openssi_build.console import make_console
 from openssi_build.lab import disk_image, guide, machines
 from openssi_build.lab.installed_members import PAIR, InstalledMembers, make_disks
 from openssi_build.lab.machines import Lab
@@ -25,7 +24,7 @@ _NODE = 3  # as most nodes, it is no member and boots from its card
 
 def bench_failover_join(project: Project, *, times: int = 3) -> bool:
     """Measure and print the table; return True if the bar is met."""
-    repo = build.make_repository_by_content(project, Console())
+    repo = build.make_repository_by_content(project, make_console())
     disk = disk_image.make_disk(project, log_to=project.log / "lab-disk.log", packages=["openssi", "openssi-failover"])
     with (
         tempfile.TemporaryDirectory(prefix="openssi-bench-") as name,

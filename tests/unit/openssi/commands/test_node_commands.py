@@ -17,7 +17,6 @@ from support.commands import invoke
 
 from openssi.cluster import (
     boot_services,
-    cluster_view,
     configuration,
     ending_nodes,
     membership,
@@ -74,7 +73,7 @@ def test_a_node_that_is_not_down_stays_unless_forced(
     recorded: str,
     shown: str,
 ) -> None:
-    monkeypatch.setattr(cluster_view, "_PATIENCE_S", 0.0)
+    monkeypatch.setattr(ending_nodes, "_PATIENCE_S", 0.0)
     seen(tree, status, announced)
     membership.History(tree).append(2, NEVERUP, recorded, "test")
     assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == 1
@@ -112,7 +111,7 @@ def test_a_node_that_has_left_keeps_its_files_while_it_runs(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     seen(tree, "left", UP)
-    monkeypatch.setattr(cluster_view, "_PATIENCE_S", patience)
+    monkeypatch.setattr(ending_nodes, "_PATIENCE_S", patience)
     monkeypatch.setattr(ending_nodes, "is_answering", Mock(side_effect=[True, False]))
     assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == status
     assert "node 2 (earth) is still running" in capsys.readouterr()[status]
