@@ -21,13 +21,6 @@ _GOING = (SHUTDOWN, GOINGDOWN, UCLEANUP, _RUNNING)
 _PATIENCE_S = 30.0  # a node that has stopped answering is DOWN after 7 to 15 seconds, and the hooks have their time
 
 
-def has_left(root: Path, number: int) -> bool:
-    """Return True if the agent of node ``number`` has stopped in order; False without membership."""
-    with suppress(Error, KeyError):
-        return membership.read_members(root)[number].cause == membership.LEFT
-    return False
-
-
 def list_ending_nodes(root: Path) -> set[int]:
     """Return the nodes that have begun to shut down, and have not started anew; Error without membership."""
     members = membership.read_members(root).values()
@@ -79,7 +72,7 @@ def _read_state(cluster: configuration.Cluster, node: Node, label: str) -> str:
     except Error as problem:
         hint = "if it is switched off: --force"
         raise Error(f"{label}: its state is unknown: {problem.message}", hint=hint) from None
-    if has_left(cluster.root, node.number) and is_answering(node.ip):
+    if node.number in members and members[node.number].cause == membership.LEFT and is_answering(node.ip):
         return _RUNNING
     recorded = membership.latest_transitions(membership.read_history(cluster.root))
     return membership.node_states([node.number], members, recorded)[node.number]

@@ -6,6 +6,7 @@ import argparse
 import json
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from openssi.cluster import (
@@ -113,8 +114,10 @@ def main(argv: Sequence[str]) -> int:
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:
-            left = [node.number for node in cluster.nodes if ending_nodes.has_left(root, node.number)]
-            _wait_for_kernels(cluster, {*living_numbers, *left} - {first}, end, force=True)
+            ending = set(living_numbers)
+            with suppress(Error):  # --force works without membership
+                ending |= ending_nodes.list_ending_nodes(root)
+            _wait_for_kernels(cluster, ending - {first}, end, force=True)
         _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
     if options.halt and [first] not in steps:
         _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
