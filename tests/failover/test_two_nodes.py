@@ -130,6 +130,7 @@ def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_s
         wait_for_more(server, EQUAL, 1)
         assert join(members) == first
 
+        lost_server.fill_run_directory(other)
         part(server, other)
         written = server.text.count("WRITTEN ")
         other.send(TAKEOVER.format(3 - first))  # the wrong node
@@ -142,6 +143,7 @@ def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_s
         other.wait(SERVES, PATIENCE_S)
         other.wait("WRITTEN ", PATIENCE_S)
         other.send("\n")  # its shell may have a part of a line
+        lost_server.empty_run_directory(other)
         switch_all_off(lab)
 
         members.start(3 - first, "ssi.alone").wait("WRITTEN ", PATIENCE_S)

@@ -38,11 +38,10 @@ def lose_the_server(
     other.wait("--clear: 0", PATIENCE_S)
 
     _open_silent_connection(last, 3 if 3 in machines else first, machines[serving])
-    other.send("start mount -o remount,size=1m /run && ! cat /dev/zero >/run/flood && echo '<5>FULL'\n")
-    other.wait(r"\] FULL", PATIENCE_S)
+    fill_run_directory(other)
     lose(machines[serving])
     other.wait(SERVES, PATIENCE_S)
-    other.send("rm /run/flood\n")
+    empty_run_directory(other)
     eventually(lambda: "] RESET" in last.text, "the end of a connection to the lost server", every=0.5)
     written = set(re.findall(r"WRITTEN (\d-\d+)\.", last.log.read_text(errors="replace")))
     last.wait(rf"WRITTEN \d-{len(written) + 2}\.", PATIENCE_S)
@@ -67,6 +66,21 @@ def lose_the_server(
         assert "reboot: Power down" in machine.text, machine.log
     assert other.text.count("failover: this node has left the root") == 2
     return 3 - serving, written
+
+
+def fill_run_directory(machine: Machine) -> None:
+    """Take all space and all inodes of /run, by files /run/flood*, as any user can where screen is installed."""
+    machine.send(
+        "start mount -o remount,size=1m,nr_inodes=300 /run && ! cat /dev/zero >/run/flood && "
+        "while true >/run/flood$((i += 1)); do :; done && echo '<5>FULL'\n"
+    )
+    machine.wait(r"\] FULL", PATIENCE_S)
+
+
+def empty_run_directory(server: Machine) -> None:
+    """Undo fill_run_directory(), and wait until the HA layer has told the system that it serves the root."""
+    server.send("start rm /run/flood*; until [ -e /run/ssi/root/served-here ]; do sleep 1; done; echo '<5>TOLD'\n")
+    server.wait(r"\] TOLD", PATIENCE_S)
 
 
 def _open_silent_connection(client: Machine, number: int, server: Machine) -> None:

@@ -129,7 +129,7 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
     yield server, [IN_LAYER, "cibadmin", "--modify", "--xml-file", f"/{_CONFIGURATION}"]
     for number in leaving:
         yield from _end_member(number, server, online=number in running.online)
-        note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/run/ssi/removed.{number}; true"  # see list-joined
+        note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/var/run/removed.{number}; true"  # see list-joined
         yield from ((other, [IN_LAYER, "sh", "-c", note]) for other in staying)
     if target.keys() != running.members.keys():  # a reload takes the quorum from a node with ssi.alone
         yield server, [IN_LAYER, "corosync-cfgtool", "-R"]

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from openssi.cluster import parallel_commands, power_control
+from openssi.cluster import derived_files, parallel_commands, power_control
 from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import IN_LAYER, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
 
-_ENDED = Path("/run/ssi/engine-ended")  # by /lib/failover/stop
-_UNFENCED, _SWITCHED_OFF = "run/ssi/unfenced.{}", "run/ssi/switched-off.{}"  # see fence_manual
+_ENDED = "engine-ended"  # by /lib/failover/stop
+_UNFENCED, _SWITCHED_OFF = "unfenced.{}", "switched-off.{}"  # see fence_manual
 _LOST_S = 60.0  # corosync's longest time until it takes a node for lost
 
 
@@ -173,9 +174,15 @@ def fence_node(node: Node, *, dry: bool = False) -> str:
     return f"node {node.number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
 
 
+def _flag_file(root: Path, name: str) -> Path:
+    """Return the path of /var/run/``name`` in the HA layer, which only root can follow; without a layer it does not exist."""
+    pid = derived_files.read_text_or_empty(root / "run/ssi/layer.pid").strip()
+    return root / f"proc/{pid or 0}/root/var/run/{name}"
+
+
 def awaits_administrator(root: Path, number: int) -> bool:
     """Return True if the engine on this node has lost node ``number``, and has no means of its own to fence it."""
-    return (root / _UNFENCED.format(number)).exists()
+    return _flag_file(root, _UNFENCED.format(number)).exists()
 
 
 def confirm_switched_off(root: Path, number: int, *, dry: bool = False) -> str:
@@ -185,7 +192,7 @@ def confirm_switched_off(root: Path, number: int, *, dry: bool = False) -> str:
             f"node {number}: the engine on this node does not wait for it to be switched off", hint="ssi-failover"
         )
     if not dry:
-        (root / _UNFENCED.format(number)).rename(root / _SWITCHED_OFF.format(number))
+        _flag_file(root, _UNFENCED.format(number)).rename(_flag_file(root, _SWITCHED_OFF.format(number)))
     return f"node {number} {'would count' if dry else 'counts'} as switched off"
 
 
@@ -199,7 +206,7 @@ def _read_presence(node: Node) -> bytes:
 
 def have_takeovers_ended() -> bool:
     """Return True if end_takeovers() has ended the engine on this node."""
-    return _ENDED.exists()
+    return os.access(_flag_file(Path("/"), _ENDED), os.F_OK)
 
 
 def end_takeovers(living: Iterable[int]) -> list[str]:

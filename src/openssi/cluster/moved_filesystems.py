@@ -102,5 +102,5 @@ def list_missing(cluster: Cluster) -> list[str]:
     if not (cluster.root / LIST).exists():
         return []
     return remote_commands.ask_node(
-        cluster.init_node.number, ["sh", "-c", "cat /run/ssi/missing-disks 2>/dev/null || true"]
+        cluster.init_node.number, [IN_LAYER, "sh", "-c", "cat /var/run/missing-disks 2>/dev/null || true"]
     )
