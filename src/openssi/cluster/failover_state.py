@@ -55,8 +55,8 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[s
     for number in (member.number for member in state.members):
         if failover_engine.awaits_administrator(cluster.root, number):
             yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
-    for line in moved_filesystems.list_missing(cluster) if state.server else []:
-        yield f"node {state.server} cannot mount {line}"
+    if state.server:
+        yield from moved_filesystems.list_filesystem_problems(cluster, state.server)
     yield from state.failed_fences
     if state.other_copy:
         yield f"the other copy of the root cannot be served: {state.other_copy}"

@@ -5,7 +5,9 @@ ssi-failover checks them and writes LIST, from which the node that serves the ro
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from openssi.cluster import derived_files, fstab, remote_commands
@@ -18,6 +20,12 @@ from openssi.core.errors import Error
 LIST = "cluster/etc/failover.fstab"
 _DISKS = 'lsblk --noheadings --nodeps --output PKNAME "$(findfs "$1")" "$(findfs "$2")"'
 _MOUNTED = 'findmnt --noheadings --output TARGET --source "$1" || true'
+# For the HA layer: mount point, rw or ro, and the errors since the last e2fsck of each filesystem that it serves
+SERVED = (
+    'grep " /srv/root" /proc/mounts | while read -r device point _ options _; do device=$(readlink -f "$device"); '
+    'echo "$point ${options%%,*} $(cat "/sys/fs/ext4/${device##*/}/errors_count")"; done'
+)
+_SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")
 
 
 def read_lines(cluster: Cluster) -> list[FstabEntry]:
@@ -53,7 +61,12 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
         return f"{entry.kind}: expected ext4 for a filesystem that moves with the root"
     if sorted((entry.nodes or "").split(":")) != sorted(map(str, able)):
         return f"{fstab.OPTION}{entry.nodes or ''}: expected {nodes}, the nodes that can serve the root"
-    return "" if (cluster.root / entry.point.strip("/")).is_dir() else "no such directory"
+    directory = cluster.root / entry.point.strip("/")
+    if not directory.is_dir():
+        return "no such directory"
+    # The HA layer compares it with the kernel's name, and would follow a link into its own root.
+    name = f"/{os.path.relpath(directory.resolve(), cluster.root.resolve())}"
+    return "" if name == entry.point else f"expected {name}, the plain name of this directory"
 
 
 def _check_disk(
@@ -97,10 +110,23 @@ def mount_moved(cluster: Cluster) -> None:
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 
 
-def list_missing(cluster: Cluster) -> list[str]:
-    """Return ``POINT: DEVICE`` of each that the node that serves the root could not mount."""
-    if not (cluster.root / LIST).exists():
-        return []
-    return remote_commands.ask_node(
-        cluster.init_node.number, [IN_LAYER, "sh", "-c", "cat /var/run/missing-disks 2>/dev/null || true"]
-    )
+def list_filesystem_problems(cluster: Cluster, server: int) -> list[str]:
+    """Return a line for the root, and each filesystem in LIST, that node ``server`` does not serve as it should."""
+    table = derived_files.read_text_or_empty(cluster.root / LIST)
+    lines = remote_commands.ask_node(server, [IN_LAYER, "sh", "-c", SERVED]) if table else []
+    return [f"node {server}: {line}" for line in compare_served(table, lines)]
+
+
+def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
+    """Yield a line for each problem in the ``lines`` that SERVED prints; ``table`` is the text of LIST."""
+    wanted = {entry.point: entry for entry in fstab.parse_fstab(table)}
+    for match in filter(None, map(_SERVED_LINE.fullmatch, lines)):
+        point = match["point"] or "/"
+        entry = wanted.pop(point, None)
+        # After an error ext4 refuses writes, and may still be listed as rw.
+        if int(match["errors"]):
+            yield f"{point} has errors: it needs e2fsck (see README.hardmounts)"
+        elif match["mode"] == "ro" and entry and "ro" not in entry.options:
+            yield f"{point} is read-only: is its disk write-protected?"
+    for entry in wanted.values():
+        yield f"{entry.point} is not mounted: {entry.device}"

@@ -42,9 +42,12 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
         ("1:2", "2:3", "/srv: x-ssi.node=2:3: expected 1:2"),
         (",node=1:2", "", "/srv: x-ssi.node=: expected 1:2"),
         ("/srv", "/none", "/none: no such directory"),
+        ("/srv", "/srv/", "/srv/: expected /srv, the plain name"),
+        ("/srv", "/data", "/data: expected /srv, the plain name"),
     ],
 )
 def test_a_line_that_cannot_move_is_named(cluster: Cluster, was: str, now: str, says: str) -> None:
+    (cluster.root / "data").symlink_to("srv")
     (cluster.root / "etc/fstab").write_text(LINE.replace(was, now))
     with pytest.raises(Error, match=f"^/etc/fstab: {says}"):
         moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS)
@@ -69,3 +72,22 @@ def test_a_filesystem_that_a_node_has_mounted_is_not_mounted_by_the_server_too(
     monkeypatch.setattr(remote_commands, "run_on_node", lambda number, *_, **__: NodeResult(number, 0, points[number]))
     with pytest.raises(Error, match=r"^/etc/fstab: /srv: node 2 has it for itself: onnode 2 umount /srv$"):
         moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS, running=True)
+
+
+@pytest.mark.parametrize(
+    ("option", "served", "problems"),
+    [
+        ("nodev", [" rw 0", "/srv rw 0"], []),
+        ("ro", [" rw 0", "/srv ro 0"], []),
+        ("nodev", [" rw 0", "/srv ro 0"], ["/srv is read-only"]),
+        ("nodev", [" rw 0"], ["/srv is not mounted"]),
+        ("nodev", [" rw 1", "/srv rw 12"], ["/ has errors", "/srv has errors"]),
+    ],
+)
+def test_a_filesystem_that_is_not_served_as_listed_is_named(
+    option: str, served: list[str], problems: list[str], cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (cluster.root / moved_filesystems.LIST).write_text(f"UUID=d /srv ext4 rw,errors=remount-ro,{option} 0 0\n")
+    answers = {2: [f"/srv/root{line}" for line in served]}
+    monkeypatch.setattr(remote_commands, "ask_node", lambda number, _: answers[number])
+    assert [line.split(": ")[1] for line in moved_filesystems.list_filesystem_problems(cluster, 2)] == problems
