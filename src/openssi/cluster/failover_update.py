@@ -161,9 +161,8 @@ def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Sa
     """Take the engine and its key from their boot devices: a majority of former members would serve the root."""
     nodes = {node.number: node for node in update.cluster.nodes}
     for number in sorted(running.members.keys() - {node.number for node in update.members}):
-        if number in running.online and number in nodes:
-            localboot.refresh_boot_device(update.cluster, nodes[number], say)
-        else:
+        reachable = number in running.online and number in nodes
+        if not (reachable and localboot.refresh_boot_device(update.cluster, nodes[number], say)):
             warn(
                 f"node {number}: its boot device still has the engine and its key: erase it before that machine starts"
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from openssi.cluster import configuration, derived_files, failover_settings, kernel_choice, node_sets, remote_commands
@@ -19,6 +19,22 @@ from openssi.netboot.network import node_kernel_arguments
 from openssi.netboot.serial_console import find_serial_console
 
 _PROGRAM = "/usr/lib/openssi/make-bootable"
+
+
+@dataclass(frozen=True)
+class DeviceUpdates:
+    """The ``lines`` to print, and the nodes that are up, but whose boot device has ``failed``."""
+
+    lines: list[str]
+    failed: list[int]
+
+    def require_written(self) -> None:
+        """Raise Error if a device has failed."""
+        if self.failed:
+            raise Error(
+                f"node {remote_commands.format_ranges(self.failed)}: the boot device is not up to date",
+                hint="all else is done; mend it and run ssi-ksync before that node restarts",
+            )
 
 
 def grub_configuration(cluster: Cluster, node: Node, images: Sequence[KernelImage]) -> str:
@@ -134,24 +150,28 @@ def list_device_updates(cluster: Cluster) -> list[str]:
     return [f"! node {node.number}: update {node.bootdev} where it differs" for node in nodes]
 
 
-def update_boot_devices(cluster: Cluster) -> list[str]:
-    """Bring the local boot devices of the nodes up to date and return the lines to print."""
+def update_boot_devices(cluster: Cluster) -> DeviceUpdates:
+    """Bring the local boot devices of the nodes up to date; one that fails does not stop the others."""
     lines: list[str] = []
+    failed = []
     up = node_sets.living_nodes(cluster) if any(node.bootdev for node in cluster.nodes) else []
     for node in cluster.nodes:
         if has_boot_device(cluster, node) and node.number in up:
-            refresh_boot_device(cluster, node, lines.append)
+            if not refresh_boot_device(cluster, node, lines.append):
+                failed.append(node.number)
         elif has_boot_device(cluster, node):
             lines.append(
                 f"warning: node {node.number} is not up: its boot device {node.bootdev} is updated when it comes up"
             )
-    return lines
+    return DeviceUpdates(lines, failed)
 
 
-def refresh_boot_device(cluster: Cluster, node: Node, say: Callable[[str], None]) -> None:
-    """Update the boot device of ``node``, which is up; report the changes, or a warning."""
+def refresh_boot_device(cluster: Cluster, node: Node, say: Callable[[str], None]) -> bool:
+    """Update the boot device of ``node``, which is up; report the changes, or a warning and return False."""
     try:
         for line in install_boot_device(cluster, node):
             say(f"node {node.number}: {node.bootdev}: {line}")
     except Error as problem:
         say(f"warning: {problem}")
+        return False
+    return True

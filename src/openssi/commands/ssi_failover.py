@@ -253,20 +253,23 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     if dry:
         print("! nodes boot without the HA layer, the init node from the root's disk")
         return 0
-    _remove(cluster)
+    devices = _remove(cluster)
     print(
         "root failover ends with the next restart of the cluster, ssi-shutdown -r: "
         f"start node {cluster.init_node.number} from the root's disk, and no other"
     )
+    devices.require_written()
     return 0
 
 
-def _remove(cluster: Cluster) -> None:
+def _remove(cluster: Cluster) -> localboot.DeviceUpdates:
     with configuration.lock_cluster(cluster.root):
         failover.remove_configuration(cluster.root)
     # While the engine serves the root, its disk must not start a machine: ssi-shutdown restores GRUB when all go down.
     if not failover_settings.is_member(cluster.root):
         failover.restore_grub(cluster.root)
-    print("\n".join(localboot.update_boot_devices(cluster)))
+    devices = localboot.update_boot_devices(cluster)
+    print("\n".join(devices.lines))
     failover_update.sync_members_images(cluster.root, print_warning)
     root_conversion.wipe_metadata(cluster)
+    return devices

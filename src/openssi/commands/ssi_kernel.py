@@ -61,10 +61,12 @@ def main(argv: Sequence[str]) -> int:
     with configuration.lock_cluster(root):
         cluster = configuration.load_cluster(root)
         changes = boot_services.sync_boot_server(cluster, _changed_settings(cluster, options), say=moved.append)
-    lines = [*moved, *localboot.update_boot_devices(cluster)]
+    devices = localboot.update_boot_devices(cluster)
+    lines = [*moved, *devices.lines]
     if changes.stale:
         lines.append("Nodes that are up follow when they boot next: ssi-shutdown --rolling, or --rolling -w NODES")
     print("\n".join(lines or ["nothing changed"]))
+    devices.require_written()
     return 0
 
 

@@ -60,8 +60,9 @@ def main(argv: Sequence[str]) -> int:
     remark = f"; {count} old kept for machines that boot just now" if count else ""
     kernel = kernel_choice.read_kernel_settings(root).all.kernel
     summary = f"/{dhcp.TREE}: {'brought up to date' if changes else 'unchanged'}{remark}; nodes boot Linux {kernel}"
-    lines = [*changes.lines(), *moved, *devices, *([] if options.quiet else [summary])]
+    lines = [*changes.lines(), *moved, *devices.lines, *([] if options.quiet else [summary])]
     _report(warnings, changes, lines, as_json=options.json)
+    devices.require_written()
     return failed
 
 

@@ -247,3 +247,13 @@ def test_no_third_node_may_take_a_root_that_has_two_copies(
     (tree / failover_settings.SETTINGS).write_text(replace(SETTINGS, copies=copies).text)
     assert call(line, monkeypatch) == 1
     assert "has no copy of the root" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("line", ["ssi-ksync", "ssi-kernel set --arguments quiet", "ssi-failover off"])
+def test_a_command_fails_if_a_boot_device_is_not_written(
+    line: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [2, 3])
+    engine.failing = "boot device"
+    assert call(line, monkeypatch) == 1
+    assert "node 2-3: the boot device is not up to date" in capsys.readouterr().err
