@@ -31,6 +31,7 @@ from openssi.core.errors import Error
 
 _DOWN_S = 180.0
 _UP_S = 900.0
+_SERVES = "still serves the root"
 _STATE = "/usr/lib/openssi/set-state"
 
 
@@ -170,6 +171,8 @@ def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], 
     """Reboot one node after the other, from this node: a connection to the init node would end when either of them goes."""
     own = configuration.this_node_number(root)
     movable = failover_settings.is_member(root) or (root / failover_settings.SETTINGS).exists()
+    if movable and own == first and not failover_settings.is_member(root):
+        raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
     for number in plan_rolling(living, first, chosen, own, movable=movable):
         if options.dry_run:
             print(f"move the root, reboot {number}" if movable and number == first else f"reboot {number}")
@@ -186,40 +189,44 @@ def _release_member(root: Path, number: int) -> None:
     announced = ""
     moved = False
     while True:
-        first = acting_init_node(root)
-        report = json.loads(remote_commands.ask_node(first, ["ssi-failover", "--json"])[-1])
-        if not report["on"]:
-            raise Error(
-                "root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r"
-            )
-        members = {member["number"]: member for member in report["members"]}
-        if number not in members:
+        reason = _find_reason_to_wait(root, number)
+        if not reason:
             return
-        serves = members[number]["serves"]
-        # Without the majority all members reset themselves.
-        ending = ending_nodes.list_ending_nodes(root)  # --force has gone on without them
-        if absent := [n for n, member in members.items() if n != number and (n in ending or not member["online"])]:
-            reason = f"node {remote_commands.format_ranges(absent)} does not vote"
-        elif report["witness-votes"] is False:
-            reason = "the witness does not vote"
-        elif serves and report["other-copy"]:
-            reason = "the other copy of the root is not complete"
-        elif serves and moved:
-            raise Error(f"node {number}: still serves the root", hint="ssi-failover")
-        elif serves:
+        if reason == _SERVES:
+            if moved:
+                raise Error(f"node {number}: {_SERVES}", hint="ssi-failover")
             print(remote_commands.ask_node(number, ["ssi-failover", "move"])[-1], flush=True)
             moved = True
             continue
-        elif first == number:
-            reason = "it is still the init node"
-        else:
-            return
         if time.monotonic() >= end:
             raise Error(f"node {number}: not rebooted: {reason}", hint="ssi-failover")
         if reason != announced:
             print(f"node {number}: waiting: {reason}", flush=True)
             announced = reason
         time.sleep(2)
+
+
+def _find_reason_to_wait(root: Path, number: int) -> str:
+    """Return why root failover needs node ``number`` now, _SERVES if only for the root, or an empty text."""
+    try:
+        first = acting_init_node(root)
+        report = json.loads(remote_commands.ask_node(first, ["ssi-failover", "--json"])[-1])
+        ending = ending_nodes.list_ending_nodes(root)  # --force has gone on without them
+    except Error as problem:  # as while the engine elects its leader, or moves the root
+        return problem.message
+    if not report["on"]:
+        raise Error("root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+    members = {member["number"]: member for member in report["members"]}
+    if number not in members:
+        return ""
+    # Without the majority all members reset themselves.
+    if absent := [n for n, member in members.items() if n != number and (n in ending or not member["online"])]:
+        return f"node {remote_commands.format_ranges(absent)} does not vote"
+    if report["witness-votes"] is False:
+        return "the witness does not vote"
+    if members[number]["serves"]:
+        return "the other copy of the root is not complete" if report["other-copy"] else _SERVES
+    return "it is still the init node" if first == number else ""
 
 
 def _step(

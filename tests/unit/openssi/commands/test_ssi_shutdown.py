@@ -24,6 +24,7 @@ from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
+from openssi.core.errors import Error
 
 
 @dataclass
@@ -32,6 +33,7 @@ class Machines:
 
     root: Path
     server: int = 1
+    failures: int = 0
     witness: bool | None = None
     down: set[int] = field(default_factory=set)
     absent: set[int] = field(default_factory=set)
@@ -60,6 +62,9 @@ class Machines:
 
     def ask_node(self, number: int, argv: list[str]) -> list[str]:
         assert number == self.server
+        if self.failures and self.events:
+            self.failures -= 1
+            raise Error("no answer")
         if argv == ["ssi-failover", "move"]:
             assert not self.absent and not self.copies
             self.server = 3 - self.server
@@ -210,6 +215,26 @@ def test_the_cluster_is_not_restarted_if_it_would_wait_for_a_lost_member(
     machines.off = {2}
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == status
     assert bool(machines.events) != ("node 2: not up, and the cluster would wait" in capsys.readouterr().err)
+
+
+def test_a_rolling_reboot_waits_for_an_engine_that_does_not_answer(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    machines.failures = 3
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 0
+    assert capsys.readouterr().out.count("node 3: waiting: no answer") == 1
+    assert machines.events[-1] == "reboot 1"
+
+
+def test_a_rolling_reboot_does_not_wait_for_an_engine_that_has_never_started(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    (machines.root / "run/ssi/failover").unlink()
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
+    assert "needs a restart of the whole cluster" in capsys.readouterr().err
+    assert machines.events == []
 
 
 def test_no_member_is_rebooted_without_the_witness(
