@@ -140,6 +140,11 @@ class Cluster:
         return self.settings.service_address
 
     @property
+    def root_capable(self) -> list[int]:
+        """The numbers of the nodes that can serve the root: those with the init flag."""
+        return [node.number for node in self.nodes if node.initnode]
+
+    @property
     def init_node(self) -> Node:
         """The node that serves the root, by /etc/openssi/initnode; Error when no node of the table can."""
         try:

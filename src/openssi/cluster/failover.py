@@ -236,8 +236,7 @@ def has_own_network(root: Path, number: int) -> bool:
 def require_own_network(cluster: Cluster) -> None:
     """Raise Error unless the init node has_own_network()."""
     if not has_own_network(cluster.root, cluster.init_node.number):
-        able = [node.number for node in cluster.nodes if node.initnode]
-        first = next((number for number in able if has_own_network(cluster.root, number)), "N")
+        first = next((number for number in cluster.root_capable if has_own_network(cluster.root, number)), "N")
         raise Error(
             f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot start it from the root's disk",
             hint=f"ssi-failover move {first} first",

@@ -60,7 +60,7 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[s
     yield from state.failed_fences
     if state.other_copy:
         yield f"the other copy of the root cannot be served: {state.other_copy}"
-    if not failover_engine.list_successors(state.members, {node.number for node in cluster.nodes if node.initnode}):
+    if not failover_engine.list_successors(state.members, cluster.root_capable):
         yield "no other node can take the root now"
     if state.witness_votes is False:
         yield "the witness does not vote"

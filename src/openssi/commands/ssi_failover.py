@@ -113,8 +113,8 @@ def main(argv: Sequence[str]) -> int:
         )
         return 0
     # After off, the engine serves the root until the restart.
-    if options.action == "move" and (settings or failover_settings.is_member(root)):
-        return _move(cluster, settings, options)
+    if options.action in ("move", "standby", "unstandby") and (settings or failover_settings.is_member(root)):
+        return _place_root(cluster, settings, options)
     if settings is None:
         return _answer_while_off(cluster, options)
     return _answer_while_on(cluster, settings, options)
@@ -126,12 +126,6 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
             return _switch_off(cluster, dry=options.dry_run)
         case "update":
             _carry_out(cluster, settings, options)
-            return 0
-        case "standby" | "unstandby" as action:
-            node = cluster.find(options.node)
-            if action == "standby" and settings.copies and node == cluster.init_node:
-                _require_other_copy(cluster)
-            print(failover_engine.set_standby(_able(cluster), node, action == "standby", dry=options.dry_run))
             return 0
         case "test":
             node = cluster.find(options.node)
@@ -148,21 +142,25 @@ def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
         fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
     elif options.action in ("move", "update", *_OF_A_NODE):
         raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
+    elif options.json:
+        print(json.dumps({"on": False}))
+    elif failover_settings.is_member(cluster.root):
+        print("root failover ends with the next restart of the cluster: ssi-shutdown -r")
     else:
-        print(json.dumps({"on": False}) if options.json else "root failover is off: ssi-failover on")
+        print("root failover is off: ssi-failover on")
     return 0
 
 
-def _move(cluster: Cluster, settings: FailoverSettings | None, options: argparse.Namespace) -> int:
-    target = cluster.find(options.node) if options.node else None
-    if settings and settings.copies:
+def _place_root(cluster: Cluster, settings: FailoverSettings | None, options: argparse.Namespace) -> int:
+    node = cluster.find(options.node) if options.node else None
+    move, standby = options.action == "move", options.action == "standby"
+    if settings and settings.copies and (move or (standby and node == cluster.init_node)):
         _require_other_copy(cluster)
-    print(failover_engine.move_root(_able(cluster), target, dry=options.dry_run))
+    if node is None or move:
+        print(failover_engine.move_root(cluster.root_capable, node, dry=options.dry_run))
+    else:
+        print(failover_engine.set_standby(cluster.root_capable, node, standby, dry=options.dry_run))
     return 0
-
-
-def _able(cluster: Cluster) -> set[int]:
-    return {node.number for node in cluster.nodes if node.initnode}
 
 
 def _require_other_copy(cluster: Cluster) -> None:
@@ -185,7 +183,7 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     for member in state.members:
         ready = "on standby" if member.standby else "ready"
         words = "serves the root" if member.serves else ready if member.online else "down"
-        able = member.number in _able(cluster)
+        able = member.number in cluster.root_capable
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")
     if settings.witness_host:
         print(f"witness {settings.witness_host}: {'votes' if state.witness_votes else 'does not answer'}")
@@ -239,7 +237,7 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
     """Yield a line for each node that may take the root, but cannot answer for the CVIP, which follows the root."""
     if not (cvip := cluster.settings.cvip):
         return
-    for number in sorted(_able(cluster)):
+    for number in cluster.root_capable:
         listing = "".join(remote_commands.ask_node(number, ["ip", "-json", "address"]))
         if find_outside_card(cvip, parse_links(listing.encode())) is None:
             yield (

@@ -105,6 +105,18 @@ def test_an_engine_that_runs_after_off_is_a_warning(tmp_path: Path, monkeypatch:
     assert check(tmp_path) == ["root failover ends with the next restart of the cluster"]
 
 
+@pytest.mark.parametrize(
+    ("words", "says"), [("status", "ends with the next restart"), ("unstandby 2 --dry-run", "node 2 may serve")]
+)
+def test_an_engine_that_runs_after_off_is_not_taken_for_gone(
+    words: str, says: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    (tmp_path / failover_settings.SETTINGS).unlink()
+    assert run_command("ssi-failover", words.split(), monkeypatch) == 0
+    assert says in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("order", ["move", "move 2", "standby 1"])
 def test_an_order_fails_if_the_root_comes_back_and_leaves_it_there(
     order: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
