@@ -77,8 +77,12 @@ class Problem:
 
     def __str__(self) -> str:
         """The problem as a line for the administrator."""
-        remedy = f" ({self.remedy})" if self.remedy else ""
-        return f"{'critical' if self.critical else 'warning'}: {self.area}: {self.text}{remedy}"
+        return f"{'critical' if self.critical else 'warning'}: {self.line}"
+
+    @property
+    def line(self) -> str:
+        """Area, text and remedy."""
+        return f"{self.area}: {self.text}" + (f" ({self.remedy})" if self.remedy else "")
 
 
 Check = Callable[[], Iterable[Problem]]
@@ -387,6 +391,19 @@ def _check_failover(cluster: Cluster) -> Iterator[Problem]:
     settings = failover_settings.read_failover_settings(cluster.root)
     if settings and not failover.is_layer_current(cluster, settings):
         yield Problem("failover", "the members' boot image has older programs than this system", "ssi-failover update")
+    yield from _check_engine(cluster)
+
+
+def check_redundancy(cluster: Cluster) -> list[Problem]:
+    """Return the problems of boot devices, and of root failover if it can be asked: by root, on a member or the init node."""
+    checks: dict[str, Check] = {"boot devices": partial(_check_boot_devices, cluster)}
+    if os.geteuid() == 0 and (failover_settings.is_member(cluster.root) or configuration.is_init_node(cluster.root)):
+        checks["failover"] = partial(_check_engine, cluster)
+    return run_checks(checks)
+
+
+def _check_engine(cluster: Cluster) -> Iterator[Problem]:
+    settings = failover_settings.read_failover_settings(cluster.root)
     if bool(settings) != failover_settings.is_member(cluster.root):
         text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
         yield Problem("failover", text, "ssi-shutdown -r")

@@ -34,7 +34,7 @@ from openssi.cvip import cvip_address, cvip_state, original_settings, port_weigh
 from openssi.initrd import installed_images
 
 _PERIOD_S = 2.0
-_IMAGES_S = 60.0  # checking the boot images rebuilds them in memory
+_SLOW_S = 60.0  # checking the boot images rebuilds them in memory
 _COLOURS = {UP: "32", DOWN: "31", NEVERUP: "90"}
 _LOW_MEMORY = 0.05  # of all memory
 
@@ -65,18 +65,18 @@ def main(argv: Sequence[str]) -> int:
         return check_init_node(root, as_json=options.json)
     if options.json:
         view = observe_cluster(root)
-        problems = attention_lines(root, view, list_boot_problems(view.cluster))
+        problems = attention_lines(root, view, _list_slow_problems(view.cluster))
         cvip = cvip_state.read_cvip_state(root)
         record = {"name": view.cluster.name, "nodes": node_facts(view), "attention": problems}
         print(json.dumps(record | ({"cvip": cvip_state.state_record(cvip)} if cvip else {})))
         return 0
-    images: list[str] = []
+    slow: list[str] = []
     due = 0.0
     while True:
         view = observe_cluster(root)
         if time.monotonic() >= due:
-            images, due = list_boot_problems(view.cluster), time.monotonic() + _IMAGES_S
-        problems = attention_lines(root, view, images)
+            slow, due = _list_slow_problems(view.cluster), time.monotonic() + _SLOW_S
+        problems = attention_lines(root, view, slow)
         lines = status_screen(view, problems, colour=options.watch or sys.stdout.isatty())
         if not options.watch:
             print("\n".join(lines))
@@ -136,9 +136,13 @@ def list_boot_problems(cluster: Cluster) -> list[str]:
     return images or [f"{problem.text}; run {problem.remedy}" for problem in health.boot_tree_problems(cluster)]
 
 
-def attention_lines(root: Path, view: ClusterView, images: Iterable[str]) -> list[str]:
-    """Return the problems that need attention, a line each; ``images`` are those of list_boot_problems()."""
-    return [*_node_lines(root, view), *images, *_service_address_lines(root, view), *_cvip_lines(root, view)]
+def _list_slow_problems(cluster: Cluster) -> list[str]:
+    return [*list_boot_problems(cluster), *(problem.line for problem in health.check_redundancy(cluster))]
+
+
+def attention_lines(root: Path, view: ClusterView, slow: Iterable[str]) -> list[str]:
+    """Return the problems that need attention, a line each; the ``slow`` ones take too long to find for each screen."""
+    return [*_node_lines(root, view), *slow, *_service_address_lines(root, view), *_cvip_lines(root, view)]
 
 
 def _node_lines(root: Path, view: ClusterView) -> list[str]:

@@ -80,6 +80,16 @@ def test_monitoring_gets_the_warnings_of_the_status(
     assert capsys.readouterr().err.splitlines() == [f"warning: {line}" for line in warnings]
 
 
+@pytest.mark.parametrize("user", [0, 1000])
+def test_the_screen_has_the_warnings_for_who_may_ask_the_engine(
+    user: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Engine(device="A,NV,NMW").run_on(tmp_path, monkeypatch)
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    run_command("ssi-status", [], monkeypatch)
+    assert ("failover: the witness does not vote" in capsys.readouterr().out) == (user == 0)
+
+
 def test_an_engine_that_is_silent_or_not_started_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Engine().run_on(tmp_path, monkeypatch)
     monkeypatch.setattr(run, "run_status", lambda *_, **__: (1, b"", b""))
