@@ -49,6 +49,8 @@ def lose_the_server(
     # The rules against users and machines outside guard the service address alone.
     other.send("grep -q 00000000:0801 /proc/net/tcp\n")  # port 2049 of all addresses
     assert other.wait(r"/proc/net/tcp: (\d)", PATIENCE_S)[1] == "1"
+    other.send("grep -q /dev/shm /proc/1/mounts\n")  # the engine's, which users would fill
+    assert other.wait(r"/proc/1/mounts: (\d)", PATIENCE_S)[1] == "1"
     assert not re.search(r"this node cannot mount [^/]", other.text)
 
     # It comes back as an ordinary node, and finds what the others have written.
