@@ -262,24 +262,19 @@ def put_grub_aside(root: Path) -> None:
         (root / _GRUB).rename(root / _GRUB_ASIDE)
 
 
-def restore_grub(root: Path) -> None:
-    """Let the root's disk start a machine again."""
+def finish_removal(root: Path) -> None:
+    """Remove what a takeover needs, and let the root's disk start a machine again; the engine must have ended."""
+    for name in (moved_filesystems.LIST, _CHRONY.format("init"), _CHRONY.format("node")):
+        (root / name).unlink(missing_ok=True)
     if (root / _GRUB_ASIDE).is_dir():
         (root / _GRUB_ASIDE).rename(root / _GRUB)
 
 
 def remove_configuration(root: Path) -> None:
-    """Remove what write_configuration() and make_images() have made."""
+    """Remove what write_configuration() and make_images() have made for the next boot; for the rest see finish_removal()."""
     (root / failover_settings.SETTINGS).unlink(missing_ok=True)
     shutil.rmtree(root / CONFIGURATION, ignore_errors=True)
-    times = [root / _CHRONY.format(role) for role in ("init", "node")]
-    for path in (
-        *times,
-        root / LAYER,
-        root / moved_filesystems.LIST,
-        root / failover_settings.KEY,
-        *(root / "boot").glob(f"*@{failover_settings.VARIANT}"),
-    ):
+    for path in (root / LAYER, root / failover_settings.KEY, *(root / "boot").glob(f"*@{failover_settings.VARIANT}")):
         path.unlink(missing_ok=True)
 
 

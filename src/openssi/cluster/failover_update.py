@@ -29,6 +29,8 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.prompt import Say
 
+STILL_HAS_ENGINE = "its boot device still has the engine and its key: erase it before that machine starts"
+
 
 @dataclass(frozen=True)
 class FailoverUpdate:
@@ -163,9 +165,7 @@ def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Sa
     for number in sorted(running.members.keys() - {node.number for node in update.members}):
         reachable = number in running.online and number in nodes
         if not (reachable and localboot.refresh_boot_device(update.cluster, nodes[number], say)):
-            warn(
-                f"node {number}: its boot device still has the engine and its key: erase it before that machine starts"
-            )
+            warn(f"node {number}: {STILL_HAS_ENGINE}")
 
 
 def _reconfigure_engine(cluster: Cluster, settings: FailoverSettings) -> list[int]:

@@ -23,10 +23,11 @@ _PROGRAM = "/usr/lib/openssi/make-bootable"
 
 @dataclass(frozen=True)
 class DeviceUpdates:
-    """The ``lines`` to print, and the nodes that are up, but whose boot device has ``failed``."""
+    """The ``lines`` to print, the nodes whose boot device has ``failed``, and those that have one but are ``absent``."""
 
     lines: list[str]
     failed: list[int]
+    absent: list[int]
 
     def require_written(self) -> None:
         """Raise Error if a device has failed."""
@@ -153,17 +154,18 @@ def list_device_updates(cluster: Cluster) -> list[str]:
 def update_boot_devices(cluster: Cluster) -> DeviceUpdates:
     """Bring the local boot devices of the nodes up to date; one that fails does not stop the others."""
     lines: list[str] = []
-    failed = []
+    failed, absent = [], []
     up = node_sets.living_nodes(cluster) if any(node.bootdev for node in cluster.nodes) else []
     for node in cluster.nodes:
         if has_boot_device(cluster, node) and node.number in up:
             if not refresh_boot_device(cluster, node, lines.append):
                 failed.append(node.number)
         elif has_boot_device(cluster, node):
+            absent.append(node.number)
             lines.append(
                 f"warning: node {node.number} is not up: its boot device {node.bootdev} is updated when it comes up"
             )
-    return DeviceUpdates(lines, failed)
+    return DeviceUpdates(lines, failed, absent)
 
 
 def refresh_boot_device(cluster: Cluster, node: Node, say: Callable[[str], None]) -> bool:

@@ -251,7 +251,10 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     if dry:
         print("! nodes boot without the HA layer, the init node from the root's disk")
         return 0
+    members = {node.number for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)}
     devices = _remove(cluster)
+    for number in sorted(members.intersection(devices.absent)):
+        print_warning(f"node {number}: {failover_update.STILL_HAS_ENGINE}")
     print(
         "root failover ends with the next restart of the cluster, ssi-shutdown -r: "
         f"start node {cluster.init_node.number} from the root's disk, and no other"
@@ -263,9 +266,9 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
 def _remove(cluster: Cluster) -> localboot.DeviceUpdates:
     with configuration.lock_cluster(cluster.root):
         failover.remove_configuration(cluster.root)
-    # While the engine serves the root, its disk must not start a machine: ssi-shutdown restores GRUB when all go down.
+    # While the engine serves the root, it may move, and its disk must not start a machine: ssi-shutdown does the rest.
     if not failover_settings.is_member(cluster.root):
-        failover.restore_grub(cluster.root)
+        failover.finish_removal(cluster.root)
     devices = localboot.update_boot_devices(cluster)
     print("\n".join(devices.lines))
     failover_update.sync_members_images(cluster.root, print_warning)

@@ -111,7 +111,7 @@ def main(argv: Sequence[str]) -> int:
             print_warning(line)
         force = True
         if off:
-            failover.restore_grub(root)
+            failover.finish_removal(root)
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:

@@ -196,7 +196,7 @@ def test_the_root_s_disk_starts_no_machine_until_root_failover_is_off(tmp_path: 
         failover.put_grub_aside(tmp_path)
         assert not (tmp_path / "boot/grub").exists()
     for _ in range(2):
-        failover.restore_grub(tmp_path)
+        failover.finish_removal(tmp_path)
         assert (tmp_path / "boot/grub/grub.cfg").read_text() == "a menu"
 
 

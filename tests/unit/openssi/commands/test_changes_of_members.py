@@ -257,3 +257,17 @@ def test_a_command_fails_if_a_boot_device_is_not_written(
     engine.failing = "boot device"
     assert call(line, monkeypatch) == 1
     assert "node 2-3: the boot device is not up to date" in capsys.readouterr().err
+
+
+def test_off_leaves_what_a_takeover_needs_and_names_a_member_that_keeps_the_engine(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call("ssi-failover update", monkeypatch) == 0
+    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [1, 3])
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
+    assert call("ssi-failover off", monkeypatch) == 0
+    assert "node 2: its boot device still has the engine" in capsys.readouterr().err
+    needed = [engine.root / "cluster/etc" / name for name in ("failover.fstab", "chrony-init.conf")]
+    assert all(path.exists() for path in needed)
+    failover.finish_removal(engine.root)
+    assert not any(path.exists() for path in needed)
