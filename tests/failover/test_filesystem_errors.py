@@ -1,8 +1,9 @@
-"""Filesystems that the HA layer serves, but not well: write-protected, or with errors. The status must name each."""
+"""Filesystems that the HA layer serves, but not well: full, write-protected, or with errors."""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from support.waiting import PATIENCE_S
 from openssi.cluster import moved_filesystems
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core import run
+from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
@@ -23,20 +25,27 @@ from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.boot
 
+FLOCK = "/lib/ld --library-path /lib /lib/flock"
 ERROR = "echo test >/sys/fs/ext4/{}/trigger_fs_error"
+
+
+def ask_layer(machine: Machine, script: str) -> list[str]:
+    """Return the lines that ``script`` prints in the HA layer."""
+    machine.send(f"""start echo "<5>LISTED $(/in-layer sh -c {shlex.quote(script)} | tr '\\n' ,)."\n""")
+    return machine.wait(r"\] LISTED (.*),\.", PATIENCE_S)[1].split(",")
 
 
 def list_problems(lab: Lab, first: str = "true") -> list[str]:
     """Return the beginning of each line of the status, after the command ``first`` on the server."""
     server = lab.machines[find_server(lab)]
-    script = shlex.quote(f"flock /var/run/disks.lock true; {first}; {moved_filesystems.SERVED}")
-    server.send(f"""start echo "<5>LISTED $(/in-layer sh -c {script} | tr '\\n' ,)."\n""")
-    lines = server.wait(r"\] LISTED (.*)\.", PATIENCE_S)[1].split(",")
+    lines = ask_layer(server, f"flock /var/run/disks.lock true; {first}; {moved_filesystems.SERVED}")
     table = (lab.directory / "root" / moved_filesystems.LIST).read_text()
     return [line.partition(":")[0] for line in moved_filesystems.compare_served(table, lines)]
 
 
-def test_errors_and_write_protection_are_named(project: Project, tmp_path: Path) -> None:
+@pytest.fixture
+def lab(project: Project, tmp_path: Path) -> Iterator[Lab]:
+    """Three members that write to a further filesystem."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30)
     base, further = package_chroot.machine_base(project.root, project.cache), tmp_path / "further.img"
@@ -46,21 +55,44 @@ def test_errors_and_write_protection_are_named(project: Project, tmp_path: Path)
         for number in members.numbers:
             replace(members, further={1: further, 2: further}).start(number)
         wait_for_writers(lab)
-        number = find_server(lab)
-        first, second = lab.machines[number], lab.machines[3 - number]
-        assert list_problems(lab) == []
+        yield lab
 
-        type_in_layer(second, "blockdev --setro /dev/vdb")
-        type_in_layer(first, f"crm_resource --resource root --move --node node{3 - number}")
-        wait_for_more(second, SERVES, 0)
-        assert list_problems(lab) == ["/written is read-only"]
 
-        # An error in the root stops its server. The next one knows of it by the superblock.
-        second.send(f"start {ERROR.format('vda')}\n")
-        wait_for_more(first, SERVES, 1)
-        assert list_problems(lab, ERROR.format("vdb")) == ["/ has errors", "/written has errors"]
-        switch_all_off(lab)
-    for image in (disk, further):
+def test_a_root_without_a_free_inode_is_taken_over_with_its_locks(lab: Lab) -> None:
+    number = find_server(lab)
+    server, other, third = lab.machines[number], lab.machines[3 - number], lab.machines[3]
+    third.send(f"""start {FLOCK} /held sh -c "echo '<5>HELD'; sleep 1d"\n""")
+    third.wait(r"\] HELD", PATIENCE_S)
+    fill = "cd /srv/root; while true >flood$((i += 1)); do :; done; sync"
+    server.send(f"start /in-layer sh -c '{fill}'; echo '<5>FULL'\n")
+    server.wait(r"No space left[\s\S]*\] FULL", PATIENCE_S)
+    lab.machines.pop(number).kill()
+    other.wait(SERVES, PATIENCE_S)
+    wait_for_writers(lab)
+    other.send(f"start {FLOCK} --nonblock /held true; echo '<5>TRIED' $?\n")
+    assert other.wait(r"\] TRIED (\d+)\s", PATIENCE_S)[1] == "1"
+    assert "NFS: 10.10.0.100: lost" not in third.text
+
+
+def test_errors_and_write_protection_are_named(lab: Lab) -> None:
+    number = find_server(lab)
+    first, second = lab.machines[number], lab.machines[3 - number]
+    assert list_problems(lab) == []
+
+    type_in_layer(second, "blockdev --setro /dev/vdb")
+    names = f"UUID={small_members.DISK} {small_members.FURTHER} LABEL=none"
+    lines = ask_layer(second, f"set -- {names}; {moved_filesystems.UNUSABLE}")
+    assert lines == [f"{small_members.FURTHER} is write-protected", "finds no disk with LABEL=none"]
+    type_in_layer(first, f"crm_resource --resource root --move --node node{3 - number}")
+    wait_for_more(second, SERVES, 0)
+    assert list_problems(lab) == ["/written is read-only"]
+
+    # An error in the root stops its server. The next one knows of it by the superblock.
+    second.send(f"start {ERROR.format('vda')}\n")
+    wait_for_more(first, SERVES, 1)
+    assert list_problems(lab, ERROR.format("vdb")) == ["/ has errors", "/written has errors"]
+    switch_all_off(lab)
+    for image in (lab.directory / "root.img", lab.directory / "further.img"):
         assert b"FS Error count" in run.output(["dumpe2fs", "-h", image])
         run.run_status(["e2fsck", "-p", image])  # as at Debian's boot
         assert b"FS Error count" not in run.output(["dumpe2fs", "-h", image])

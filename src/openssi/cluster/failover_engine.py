@@ -92,8 +92,8 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
     if target is None and ready:
         return ready[0]
     if target not in ready:
-        who = "no other node" if target is None else f"node {target}"
-        raise Error(f"{who} can take the root now: down, on standby, or without the root's disk", hint="ssi-failover")
+        who = "no other node can" if target is None else f"node {target} cannot"
+        raise Error(f"{who} take the root now: down, on standby, or without the root's disk", hint="ssi-failover")
     return target
 
 

@@ -57,6 +57,8 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[s
             yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
     if state.server:
         yield from moved_filesystems.list_filesystem_problems(cluster, state.server)
+    if state.server not in (None, cluster.init_node.number):
+        yield f"node {state.server} serves the root, but is not the init node yet: if that lasts, is its /run full?"
     yield from state.failed_fences
     if state.other_copy:
         yield f"the other copy of the root cannot be served: {state.other_copy}"

@@ -136,6 +136,8 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:
         moved_filesystems.mount_moved(cluster)
+        for line in moved_filesystems.list_filesystem_problems(cluster, cluster.init_node.number):
+            warn(line)
     else:
         failover.keep_card(cluster)
     failover.make_images(root)

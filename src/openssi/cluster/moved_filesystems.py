@@ -25,6 +25,10 @@ SERVED = (
     'grep " /srv/root" /proc/mounts | while read -r device point _ options _; do device=$(readlink -f "$device"); '
     'echo "$point ${options%%,*} $(cat "/sys/fs/ext4/${device##*/}/errors_count")"; done'
 )
+UNUSABLE = (
+    'for name; do if ! device=$(/lib/failover/find-disk "$name"); then echo "finds no disk with $name"; '
+    'elif [ "$(blockdev --getro "$device")" = 1 ]; then echo "$name is write-protected"; fi; done'
+)
 _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")
 
 
@@ -117,6 +121,15 @@ def list_filesystem_problems(cluster: Cluster, server: int) -> list[str]:
     return [f"node {server}: {line}" for line in compare_served(table, lines)]
 
 
+def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: int) -> list[str]:
+    """Return a line for each shared disk that node ``number`` could not write to if it took the root."""
+    entries = fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / LIST))
+    devices = [] if settings.copies else [settings.device]
+    devices += [e.device for e in entries if e.device not in settings.volumes.values() and "ro" not in e.options]
+    lines = remote_commands.ask_node(number, [IN_LAYER, "sh", "-c", UNUSABLE, "sh", *devices]) if devices else []
+    return [f"node {number}: {line}" for line in lines]
+
+
 def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
     """Yield a line for each problem in the ``lines`` that SERVED prints; ``table`` is the text of LIST."""
     wanted = {entry.point: entry for entry in fstab.parse_fstab(table)}
@@ -128,5 +141,7 @@ def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
             yield f"{point} has errors: it needs e2fsck (see README.hardmounts)"
         elif match["mode"] == "ro" and entry and "ro" not in entry.options:
             yield f"{point} is read-only: is its disk write-protected?"
+        if not entry and point != "/":
+            yield f"{point} is still mounted: end the programs that use it, before another node mounts its disk"
     for entry in wanted.values():
         yield f"{entry.point} is not mounted: {entry.device}"

@@ -237,7 +237,7 @@ def test_the_root_is_given_away_only_to_a_node_that_can_take_it() -> None:
     for lost in (EngineMember(2, False, False), EngineMember(2, True, False, standby=True)):
         with pytest.raises(Error, match="no other node can take the root"):
             failover_engine.choose_server([members[0], lost, members[2]], {1, 2})
-    with pytest.raises(Error, match="node 3 can take the root"):
+    with pytest.raises(Error, match="node 3 cannot take the root"):
         failover_engine.choose_server(members, {1, 2}, 3)
 
 

@@ -10,9 +10,17 @@ import pytest
 from support import clusters
 from support.commands import run_command
 
-from openssi.cluster import configuration, failover, failover_engine, failover_settings, health, membership
+from openssi.cluster import (
+    configuration,
+    failover,
+    failover_engine,
+    failover_settings,
+    health,
+    membership,
+    remote_commands,
+)
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.core import run
+from openssi.core import files, run
 
 MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
 LAST = "2 of 3 vote: the next failure stops the cluster"
@@ -44,6 +52,7 @@ class Engine:
         monkeypatch.setenv("OPENSSI_ROOT", str(root))
         monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
         monkeypatch.setattr(membership, "read_members", lambda _: {})
+        monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
         monkeypatch.setattr(failover, "is_layer_current", lambda *_: True)
         monkeypatch.setattr(failover_engine, "read_engine_report", report.encode)
         monkeypatch.setattr(run, "run_status", lambda *_, **__: (0, "\n".join(lines).encode(), b""))
@@ -88,6 +97,18 @@ def test_the_screen_has_the_warnings_for_who_may_ask_the_engine(
     monkeypatch.setattr("os.geteuid", lambda: user)
     run_command("ssi-status", [], monkeypatch)
     assert ("failover: the witness does not vote" in capsys.readouterr().out) == (user == 0)
+
+
+def test_monitoring_asks_the_next_server_for_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: [f"finds no disk with {argv[-1]}"])
+    assert check(tmp_path) == ["node 2: finds no disk with UUID=1"]
+
+
+def test_a_server_without_the_init_role_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Engine().run_on(tmp_path, monkeypatch)
+    files.write_file(tmp_path / configuration.INITNODE, "2\n")
+    assert check(tmp_path)[0].startswith("node 1 serves the root, but is not the init node")
 
 
 def test_an_engine_that_is_silent_or_not_started_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

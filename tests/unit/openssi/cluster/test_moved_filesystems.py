@@ -81,6 +81,7 @@ def test_a_filesystem_that_a_node_has_mounted_is_not_mounted_by_the_server_too(
         ("ro", [" rw 0", "/srv ro 0"], []),
         ("nodev", [" rw 0", "/srv ro 0"], ["/srv is read-only"]),
         ("nodev", [" rw 0"], ["/srv is not mounted"]),
+        ("nodev", [" rw 0", "/srv rw 0", "/old rw 0"], ["/old is still mounted"]),
         ("nodev", [" rw 1", "/srv rw 12"], ["/ has errors", "/srv has errors"]),
     ],
 )

@@ -190,7 +190,8 @@ def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_wa
 def test_a_node_counts_as_switched_off_only_if_the_engine_has_asked_for_it(
     words: str, status: int, file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    files.write_file(tmp_path / "run/ssi/layer.pid", "77\n")
-    files.write_file(tmp_path / "proc/77/root/var/run/unfenced.2", "")
+    for name, text in (("run/ssi/layer.pid", "77\n"), ("proc/77/root/var/run/unfenced.2", "")):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
     assert run_command("ssi-failover", ["takeover", *words.split()], monkeypatch) == status
     assert [path.name for path in tmp_path.glob("proc/77/root/var/run/*")] == [file]
