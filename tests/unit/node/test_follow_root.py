@@ -111,3 +111,9 @@ def test_a_node_gives_up_a_role_that_it_had_only_begun_to_take(tree: Path) -> No
     (tree / "run/ssi/root/served-here").unlink()
     assert script(FOLLOW, tree) == "node 2 is an ordinary node\n"
     assert (tree / "run/ssi/role").read_text() == "node\n"
+
+
+def test_a_node_becomes_the_init_node_though_no_file_can_be_made_on_the_root(tree: Path) -> None:
+    (tree / "etc/openssi/initnode.new").mkdir(parents=True)
+    assert script(FOLLOW, tree).endswith("node 2 is the init node\n")
+    assert (tree / "etc/openssi/initnode").read_text() == "2\n"
