@@ -132,10 +132,10 @@ def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: in
 
 def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
     """Yield a line for each problem in the ``lines`` that SERVED prints; ``table`` is the text of LIST."""
-    wanted = {entry.point: entry for entry in fstab.parse_fstab(table)}
+    entries = {entry.point: entry for entry in fstab.parse_fstab(table)}
     for match in filter(None, map(_SERVED_LINE.fullmatch, lines)):
         point = match["point"] or "/"
-        entry = wanted.pop(point, None)
+        entry = entries.pop(point, None)
         # After an error ext4 refuses writes, and may still be listed as rw.
         if int(match["errors"]):
             yield f"{point} has errors: it needs e2fsck (see README.hardmounts)"
@@ -143,5 +143,5 @@ def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
             yield f"{point} is read-only: is its disk write-protected?"
         if not entry and point != "/":
             yield f"{point} is still mounted: end the programs that use it, before another node mounts its disk"
-    for entry in wanted.values():
+    for entry in entries.values():
         yield f"{entry.point} is not mounted: {entry.device}"
