@@ -51,6 +51,8 @@ def lose_the_server(
     assert other.wait(r"/proc/net/tcp: (\d)", PATIENCE_S)[1] == "1"
     other.send("grep -q /dev/shm /proc/1/mounts\n")  # the engine's, which users would fill
     assert other.wait(r"/proc/1/mounts: (\d)", PATIENCE_S)[1] == "1"
+    other.send("grep -qE @(cib_rw|cpg) /proc/net/unix\n")  # abstract sockets, which each user reaches
+    assert other.wait(r"/proc/net/unix: (\d)", PATIENCE_S)[1] == "1"
     assert not re.search(r"this node cannot mount [^/]", other.text)
 
     # It comes back as an ordinary node, and finds what the others have written.
