@@ -64,12 +64,22 @@ def lose_the_server(
     other.wait(before_end, PATIENCE_S)
 
     # The whole cluster goes off: no watchdog ends a node that has lost the others, and the root is unmounted.
+    _start_impostors(other)
     other.send("off\n")
     for machine in {back, other, last}:
         machine.wait_end(PATIENCE_S)
         assert "reboot: Power down" in machine.text, machine.log
     assert other.text.count("failover: this node has left the root") == 2
     return 3 - serving, written
+
+
+def _start_impostors(machine: Machine) -> None:
+    """Start processes with the names of the engine's, as any user can."""
+    machine.send(
+        "start for name in pacemakerd pacemaker-based corosync; do "
+        """(printf $name >/proc/self/comm; echo '<5>NAMED'; sleep 1d; :) & done\n"""
+    )
+    machine.wait(r"(\] NAMED[\s\S]*){3}", PATIENCE_S)
 
 
 def fill_run_directory(machine: Machine) -> None:
