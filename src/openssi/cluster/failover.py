@@ -262,12 +262,17 @@ def put_grub_aside(root: Path) -> None:
         (root / _GRUB).rename(root / _GRUB_ASIDE)
 
 
-def finish_removal(root: Path) -> None:
-    """Remove what a takeover needs, and let the root's disk start a machine again; the engine must have ended."""
-    for name in (moved_filesystems.LIST, _CHRONY.format("init"), _CHRONY.format("node")):
-        (root / name).unlink(missing_ok=True)
+def put_grub_back(root: Path) -> None:
+    """Let the root's disk start a machine again; the engine must have ended."""
     if (root / _GRUB_ASIDE).is_dir():
         (root / _GRUB_ASIDE).rename(root / _GRUB)
+
+
+def finish_removal(root: Path) -> None:
+    """Remove what the nodes need as long as the HA layer serves them, and put_grub_back()."""
+    for name in (moved_filesystems.LIST, _CHRONY.format("init"), _CHRONY.format("node")):
+        (root / name).unlink(missing_ok=True)
+    put_grub_back(root)
 
 
 def remove_configuration(root: Path) -> None:

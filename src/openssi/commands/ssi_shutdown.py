@@ -17,6 +17,7 @@ from openssi.cluster import (
     failover_engine,
     failover_members,
     failover_settings,
+    localboot,
     membership,
     node_sets,
     parallel_commands,
@@ -88,6 +89,7 @@ def main(argv: Sequence[str]) -> int:
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
     if [first] in steps and options.reboot and not options.force and not failover_engine.have_takeovers_ended():
         failover_members.require_members_for_start(cluster, living_numbers)
+        _require_boot_devices(cluster, living_numbers)
     if configuration.this_node_number(root) != first:
         # The connection ends with this node, and would take along a command that has the init node still to do.
         apart = (
@@ -102,7 +104,7 @@ def main(argv: Sequence[str]) -> int:
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
         return 0
-    force = options.force
+    force, off = options.force, False
     if [first] in steps and failover_settings.is_member(root):
         off = failover_settings.read_failover_settings(root) is None  # from the next start on
         if off:
@@ -111,7 +113,7 @@ def main(argv: Sequence[str]) -> int:
             print_warning(line)
         force = True
         if off:
-            failover.finish_removal(root)
+            failover.put_grub_back(root)  # at once: the power may fail
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:
@@ -119,10 +121,24 @@ def main(argv: Sequence[str]) -> int:
             with suppress(Error):  # --force works without membership
                 ending |= ending_nodes.list_ending_nodes(root)
             _wait_for_kernels(cluster, ending - {first}, end, force=True)
+            if off:
+                failover.finish_removal(root)
         _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
     if options.halt and [first] not in steps:
         _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
     return 0
+
+
+def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
+    """Raise Error if root failover begins or ends with this restart, and one of the ``living`` nodes would start as before."""
+    if (cluster.root / failover_settings.SETTINGS).exists() == failover_settings.is_member(cluster.root):
+        return
+    for node in cluster.nodes:
+        if node.number in living and localboot.has_unfinished_update(cluster, node):
+            raise Error(
+                f"node {node.number}: the last update of its boot device did not finish",
+                hint="ssi-ksync; --force goes on",
+            )
 
 
 def plan_shutdown(

@@ -16,7 +16,9 @@ from openssi.cluster import (
     engine_votes,
     failover_engine,
     failover_settings,
+    localboot,
     membership,
+    moved_filesystems,
     parallel_commands,
     remote_commands,
 )
@@ -24,6 +26,7 @@ from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
+from openssi.core import files
 from openssi.core.errors import Error
 
 
@@ -118,6 +121,37 @@ def test_the_init_node_is_refused_while_others_need_it(
 ) -> None:
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 1
     assert machines.events == []
+
+
+def test_after_off_the_nodes_keep_their_filesystems_until_they_are_down(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("run/ssi/failover", moved_filesystems.LIST):
+        files.write_file(machines.root / name, "")
+    lists = []
+
+    def run_on_nodes(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
+        if argv[0] == "systemctl":
+            lists.append((numbers, (machines.root / moved_filesystems.LIST).exists()))
+        return machines.run_on_nodes(numbers, argv)
+
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
+    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    assert invoke(monkeypatch, ssi_shutdown, "-r") == 0
+    assert lists == [([2, 3, 4], True), ([1], False)]
+
+
+@pytest.mark.parametrize("name", ["run/ssi/failover", failover_settings.SETTINGS], ids=["on", "off"])
+def test_root_failover_does_not_begin_or_end_with_an_old_boot_device(
+    name: str, machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    monkeypatch.setattr(localboot, "has_unfinished_update", lambda _, node: node.number == 2)
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == 0
+    (machines.root / name).unlink()
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == 1
+    assert "node 2: the last update of its boot device" in capsys.readouterr().err
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run", "--force") == 0
 
 
 def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
