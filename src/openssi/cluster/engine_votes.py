@@ -29,10 +29,10 @@ class Votes:
         return len(self.nodes) + self.witness
 
 
-def query_votes() -> Votes:
-    """Return the votes; Error if corosync does not answer."""
+def query_votes(timeout: float = run.PATIENCE_S) -> Votes:
+    """Return the votes; Error if corosync does not answer within ``timeout`` seconds."""
     # The exit status is not 0 without the majority.
-    _, output, _ = run.run_status([IN_LAYER, "corosync-quorumtool", "-s"], timeout=run.PATIENCE_S)
+    _, output, _ = run.run_status([IN_LAYER, "corosync-quorumtool", "-s"], timeout=timeout)
     report = output.decode(errors="replace")
     counts = re.search(r"^Expected votes: +(\d+)[\s\S]*^Quorum: +(\d+)", report, re.MULTILINE)
     if counts is None:

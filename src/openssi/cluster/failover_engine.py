@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from openssi.cluster import derived_files, parallel_commands, power_control
+from openssi.cluster import parallel_commands, power_control
 from openssi.cluster.clustertab import Node
-from openssi.cluster.failover_settings import IN_LAYER, MEMBERS
+from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, find_layer_root
 from openssi.core import run
 from openssi.core.errors import Error
 
@@ -35,9 +35,9 @@ def query_engine() -> list[EngineMember]:
     return parse_engine_report(read_engine_report())
 
 
-def read_engine_report() -> bytes:
-    """Return the XML that crm_mon(8) prints on this node."""
-    return run.output([IN_LAYER, "crm_mon", "--one-shot", "--output-as=xml"], timeout=run.PATIENCE_S)
+def read_engine_report(timeout: float = run.PATIENCE_S) -> bytes:
+    """Return the XML that crm_mon(8) prints on this node; Error after ``timeout`` seconds."""
+    return run.output([IN_LAYER, "crm_mon", "--one-shot", "--output-as=xml"], timeout=timeout)
 
 
 def list_failed_fences(report: bytes) -> list[str]:
@@ -175,9 +175,7 @@ def fence_node(node: Node, *, dry: bool = False) -> str:
 
 
 def _flag_file(root: Path, name: str) -> Path:
-    """Return the path of /var/run/``name`` in the HA layer, which only root can follow; without a layer it does not exist."""
-    pid = derived_files.read_text_or_empty(root / "run/ssi/layer.pid").strip()
-    return root / f"proc/{pid or 0}/root/var/run/{name}"
+    return find_layer_root(root) / "var/run" / name
 
 
 def awaits_administrator(root: Path, number: int) -> bool:

@@ -161,6 +161,15 @@ def is_member(root: Path) -> bool:
     return (root / _MEMBER).exists()
 
 
+def find_layer_root(root: Path) -> Path:
+    """Return the root directory of the running HA layer, which only root can enter; without a layer it does not exist."""
+    try:
+        pid = (root / "run/ssi/layer.pid").read_text().strip()
+    except FileNotFoundError:
+        pid = "0"
+    return root / f"proc/{pid}/root"
+
+
 def takes_part(root: Path, node: Node) -> bool:
     """Return True if ``node`` boots with the HA layer from now on."""
     settings = read_failover_settings(root)

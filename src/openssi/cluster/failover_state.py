@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from openssi.cluster import engine_votes, failover_engine, moved_filesystems, root_copies
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core import run
 
 
 @dataclass(frozen=True)
@@ -26,14 +27,14 @@ class FailoverState:
     in_maintenance: bool
 
 
-def query_failover_state(settings: FailoverSettings) -> FailoverState:
-    """Ask the engine on this node; Error if it does not answer."""
-    report = failover_engine.read_engine_report()
+def query_failover_state(settings: FailoverSettings, *, timeout: float = run.PATIENCE_S) -> FailoverState:
+    """Ask the engine on this node; Error if pacemaker or corosync does not answer within ``timeout`` seconds."""
+    report = failover_engine.read_engine_report(timeout)
     members = failover_engine.parse_engine_report(report)
     server = next((member.number for member in members if member.serves), None)
     others = [m.number for m in members if m.online and not m.serves and settings.partitions_of(m.number)]
     other_copy = root_copies.query_other_copy(server, others) if settings.copies and server else ""
-    votes = engine_votes.query_votes()
+    votes = engine_votes.query_votes(timeout)
     witness_votes = votes.witness if settings.witness_host else None
     return FailoverState(
         members,

@@ -17,15 +17,12 @@ from openssi.cluster import (
     configuration,
     derived_files,
     differences,
-    failover,
-    failover_engine,
+    failover_checks,
     failover_settings,
-    failover_state,
     fstab,
     interfaces,
     link_repair,
     localboot,
-    moved_filesystems,
     service_address,
 )
 from openssi.cluster.configuration import Cluster
@@ -389,33 +386,16 @@ def _check_boot_devices(cluster: Cluster) -> Iterator[Problem]:
             )
 
 
-def _check_failover(cluster: Cluster) -> Iterator[Problem]:
-    settings = failover_settings.read_failover_settings(cluster.root)
-    if settings and not failover.is_layer_current(cluster, settings):
-        yield Problem("failover", "the members' boot image has older programs than this system", "ssi-failover update")
-    yield from _check_engine(cluster, disks=True)
+def _check_failover(cluster: Cluster, *, thorough: bool = True) -> Iterator[Problem]:
+    for text, remedy in failover_checks.list_failover_problems(cluster, thorough=thorough):
+        yield Problem("failover", text, remedy)
 
 
 def check_redundancy(cluster: Cluster) -> list[Problem]:
     """Return the problems that the HA engine knows of, if it can be asked: by root, on a member."""
     if os.geteuid() != 0 or not failover_settings.is_member(cluster.root):
         return []
-    return run_checks({"failover": partial(_check_engine, cluster, disks=False)})
-
-
-def _check_engine(cluster: Cluster, *, disks: bool) -> Iterator[Problem]:
-    """Check the engine's state, and the ``disks`` of the nodes that would take over: one that hangs takes minutes."""
-    settings = failover_settings.read_failover_settings(cluster.root)
-    if bool(settings) != failover_settings.is_member(cluster.root):
-        text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
-        yield Problem("failover", text, "ssi-shutdown -r")
-    elif settings:
-        state = failover_state.query_failover_state(settings)
-        for line in failover_state.list_failover_warnings(cluster, state):
-            yield Problem("failover", line, "see ssi-failover")
-        for number in failover_engine.list_successors(state.members, cluster.root_capable) if disks else []:
-            for line in moved_filesystems.list_unusable_disks(cluster, settings, number):
-                yield Problem("failover", line, f"onnode {number} lsblk")
+    return run_checks({"failover": partial(_check_failover, cluster, thorough=False)})
 
 
 _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {

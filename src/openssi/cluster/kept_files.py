@@ -38,7 +38,7 @@ def keep_files(root: Path) -> int:
     store = root / KEPT
     store.mkdir(mode=0o700, exist_ok=True)
     old_names = set(os.listdir(store))  # noqa: PTH208 - names alone
-    disk = _find_disk(root)
+    disk = f"{failover_settings.find_layer_root(root)}/srv/root" if failover_settings.is_member(root) else ""
     count = 0
     for entry in _list_files(root):
         name = str(entry.inode())
@@ -50,14 +50,6 @@ def keep_files(root: Path) -> int:
             old_names.add(name)
             count += 1
     return count
-
-
-def _find_disk(root: Path) -> str:
-    """Return the directory on which the HA layer mounts the root's disk; empty without root failover."""
-    try:
-        return f"{root}/proc/{(root / 'run/ssi/layer.pid').read_text().strip()}/root/srv/root"
-    except FileNotFoundError:
-        return ""
 
 
 def _link_file(root: Path, disk: str, path: str, name: str) -> None:

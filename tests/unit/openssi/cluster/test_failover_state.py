@@ -13,6 +13,7 @@ from support.commands import run_command
 from openssi.cluster import (
     configuration,
     failover,
+    failover_checks,
     failover_engine,
     failover_settings,
     health,
@@ -54,7 +55,7 @@ class Engine:
         monkeypatch.setattr(membership, "read_members", lambda _: {})
         monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
         monkeypatch.setattr(failover, "is_layer_current", lambda *_: True)
-        monkeypatch.setattr(failover_engine, "read_engine_report", report.encode)
+        monkeypatch.setattr(failover_engine, "read_engine_report", lambda *_: report.encode())
         monkeypatch.setattr(run, "run_status", lambda *_, **__: (0, "\n".join(lines).encode(), b""))
         monkeypatch.setattr(health, "_CHECKS", {"failover": health._CHECKS["failover"]})
 
@@ -97,6 +98,22 @@ def test_the_screen_has_the_warnings_for_who_may_ask_the_engine(
     monkeypatch.setattr("os.geteuid", lambda: user)
     run_command("ssi-status", [], monkeypatch)
     assert ("failover: the witness does not vote" in capsys.readouterr().out) == (user == 0)
+
+
+def test_the_screen_does_not_wait_for_an_engine_that_hangs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    clusters.make_members(tmp_path)
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings("UUID=1").text)
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
+    files.write_file(tmp_path / "in-layer", "#!/bin/sh\nexec sleep 60\n", mode=0o755)
+    monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr(membership, "read_members", lambda _: {})
+    monkeypatch.setattr(failover_engine, "IN_LAYER", str(tmp_path / "in-layer"))
+    monkeypatch.setattr(failover_checks, "_TIMEOUT_S", 0.1)
+    assert run_command("ssi-status", [], monkeypatch) == 1
+    assert "failover: not checked" in capsys.readouterr().out
 
 
 def test_monitoring_asks_the_next_server_for_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -160,6 +160,7 @@ def test_links_are_made_on_the_disk_while_it_is_served_here_and_else_by_nfs(tree
         directory.mkdir(parents=True)
     (disk / LIBRARY).hardlink_to(tree / LIBRARY)  # for the other file it comes too late
     (tree / "run/ssi/layer.pid").write_text("77\n")
+    (tree / "run/ssi/failover").touch()
     if served:
         (tree / "run/ssi/root/served-here").touch()
     assert kept_files.keep_files(tree) == 2

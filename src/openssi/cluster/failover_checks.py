@@ -1,0 +1,30 @@
+"""What ssi-status checks of root failover."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from openssi.cluster import failover, failover_engine, failover_settings, failover_state, moved_filesystems
+from openssi.cluster.configuration import Cluster
+
+_TIMEOUT_S = 20  # an engine that hangs must not hide the rest of the status
+
+
+def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tuple[str, str]]:
+    """Yield text and remedy of each problem; Error if the engine does not answer.
+
+    ``thorough`` adds what is slow: the members' image, and the disks of the nodes that would take over.
+    """
+    settings = failover_settings.read_failover_settings(cluster.root)
+    if thorough and settings and not failover.is_layer_current(cluster, settings):
+        yield "the members' boot image has older programs than this system", "ssi-failover update"
+    if bool(settings) != failover_settings.is_member(cluster.root):
+        text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
+        yield text, "ssi-shutdown -r"
+    elif settings:
+        state = failover_state.query_failover_state(settings, timeout=_TIMEOUT_S)
+        for line in failover_state.list_failover_warnings(cluster, state):
+            yield line, "see ssi-failover"
+        for number in failover_engine.list_successors(state.members, cluster.root_capable) if thorough else []:
+            for line in moved_filesystems.list_unusable_disks(cluster, settings, number):
+                yield line, f"onnode {number} lsblk"
