@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, node_directories, nodes, service_address
+from openssi.cluster import configuration, failover_settings, moved_filesystems, node_directories, nodes, service_address
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
@@ -28,6 +28,7 @@ def main(argv: Sequence[str]) -> int:
         for line in node_directories.recover_node_directories(root):
             print(line)
         node_directories.make_listed_directories(root, print)
+        _finish_failover_off(root)
         if root == Path("/"):
             follow_card(root)
         if not nodes.refresh_cluster(root, print):
@@ -36,6 +37,15 @@ def main(argv: Sequence[str]) -> int:
                 hint="correct what the warning names, then systemctl restart openssi-refresh",
             )
     return 0
+
+
+def _finish_failover_off(root: Path) -> None:
+    """Remove what root failover has left if the restart after ssi-failover off was interrupted."""
+    on = (root / failover_settings.SETTINGS).exists() or failover_settings.is_member(root)
+    if not on and (root / moved_filesystems.LIST).exists():
+        from openssi.cluster import failover  # it loads all of mkinitrd, which a boot need not wait for
+
+        failover.finish_removal(root)
 
 
 def follow_card(root: Path) -> None:

@@ -23,6 +23,7 @@ from openssi.cluster import (
 )
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.node_requests import NodeRequest
+from openssi.commands import refresh
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.initrd import cpio, failover_layer
@@ -268,6 +269,9 @@ def test_off_leaves_what_a_takeover_needs_and_names_a_member_that_keeps_the_engi
     assert call("ssi-failover off", monkeypatch) == 0
     assert "node 2: its boot device still has the engine" in capsys.readouterr().err
     needed = [engine.root / "cluster/etc" / name for name in ("failover.fstab", "chrony-init.conf")]
+    assert refresh.main([]) == 0
     assert all(path.exists() for path in needed)
-    failover.finish_removal(engine.root)
+    # The next boot, after a power cut.
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: False)
+    assert refresh.main([]) == 0
     assert not any(path.exists() for path in needed)
