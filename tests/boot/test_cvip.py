@@ -66,7 +66,7 @@ def nodes(project: Project, root: Path, cache: Path, tmp_path_factory: pytest.Te
             session.copy_in(ROOT / "tests/support/programs" / name, f"/{name}")
         session.copy_in(ROOT / "failover/layer/lib/failover/stop-outside", "/stop-outside")
         session.copy_in(ROOT / "failover/system/usr/lib/systemd/system/openssi-nfs.service.d", "/openssi-nfs.service.d")
-        for path in ("cvip/nfs-network", "cvip/nfs.conf.d", "cvip/serve-nfs", "node/usr/lib/openssi/wait-for-inodes"):
+        for path in ("cvip/nfs-network", "cvip/nfs.conf.d", "cvip/serve-nfs", "node/usr/lib/openssi/require-inodes"):
             session.copy_in(ROOT / path, f"/usr/lib/openssi/{Path(path).name}")
         session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
         with run_debian_machine(kernel, session, tmp_path_factory.mktemp("cvip"), _MODULES) as machine:
@@ -139,9 +139,9 @@ def test_a_client_outside_sees_its_export_alone_and_keeps_its_lock_over_a_restar
     # held by the client while the server is another one, with another name, on a root of which a user has taken each inode
     nodes.do("exec 4>/home9/lock; flock 4; hostname other; inside systemctl stop openssi-nfs")
     nodes.do("mount -o remount,nr_inodes=500 /nodes/root; while true >/nodes/root/flood$((i += 1)); do :; done")
-    nodes.do("inside systemctl --no-block start openssi-nfs")
-    nodes.do("until grep 'server waits' /nodes/nfs.log || inside systemctl is-active openssi-nfs; do sleep 1; done")
-    nodes.do("rm /nodes/root/flood*; inside systemctl start openssi-nfs; cat /home9/file")
+    nodes.do("! inside systemctl start openssi-nfs && grep 'free inodes' /nodes/nfs.log")
+    nodes.do("inside systemctl stop openssi-nfs; rm /nodes/root/flood*; inside systemctl reset-failed")
+    nodes.do("inside systemctl start openssi-nfs; cat /home9/file")
     lock = "import fcntl; fcntl.lockf(open('/home/lock', 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
     assert "BlockingIOError" in nodes.do(f'! inside python3 -c "{lock}" 2>&1')
     nodes.do(f'exec 4>&-; inside python3 -c "{lock}"')

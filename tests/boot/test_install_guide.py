@@ -191,6 +191,15 @@ def test_2_7_the_first_node_is_up_after_a_reboot(walk: Tour) -> None:
     walk.reached.add("2.7")
 
 
+def test_the_server_of_the_root_does_not_start_without_inodes(walk: Tour) -> None:
+    walk.needs("2.7")
+    walk.ok("systemctl stop nfs-server && mount -t tmpfs -o nr_inodes=50 tmpfs /var/lib/nfs")
+    states = walk.lines("systemctl --job-mode=ignore-requirements start nfs-server; systemctl is-active nfs-server; :")
+    walk.ok("umount /var/lib/nfs && systemctl start nfs-server && systemctl is-active nfs-server")
+    assert "inactive" in states
+    assert re.search(r"\] ssi: .* free inodes: .* systemctl start nfs-server", walk.one.text)
+
+
 def test_2_6_4_the_first_node_has_the_cvip_that_was_answered(walk: Tour) -> None:
     walk.needs("2.7")
     walk.until(f"ip -4 address show dev {machines.CARD}", re.escape(f"{CVIP}/"), BOOT_S)
