@@ -138,7 +138,7 @@ def signing(cache: Path, built_repo: Path) -> tuple[str, bytes]:
 def make_origin(top: Path, keyring: bytes, tables: str) -> Path:
     """Return the repository of a project whose settings know the targets ``tables`` and the public key."""
     origin = clone(ROOT, top / "origin")
-    (origin / "keyring.gpg").write_bytes(keyring)
+    (origin / "packaging/keyring.gpg").write_bytes(keyring)  # not in the source package, which would be built again
     program, settings, gitlab = (origin / name for name in (".ci/release", "openssi.toml", workflows.GITLAB))
     script = program.read_text()
     assert script.count("./inv publish") == 1
@@ -151,7 +151,7 @@ def make_origin(top: Path, keyring: bytes, tables: str) -> Path:
     module.write_text(module.read_text().replace(before, lend + before))
     # Each workflow publishes to another kind of target.
     gitlab.write_text(gitlab.read_text().replace(" site\n", " objects\n"))
-    text = settings.read_text().replace("[signing]\n", '[signing]\nkeyring = "keyring.gpg"\n')
+    text = settings.read_text().replace("[signing]\n", '[signing]\nkeyring = "packaging/keyring.gpg"\n')
     settings.write_text(f"{text}\n{tables}")
     author = ["-c", "user.name=Test", "-c", "user.email=test@example.org"]
     for words in (["add", "--all"], [*author, "commit", "--quiet", "--message", "set up"]):

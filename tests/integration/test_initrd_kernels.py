@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.package_chroot import checker_base
 from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
@@ -19,8 +20,6 @@ from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings, Settings
 from openssi_build.upstream import chroot
-from openssi_build.upstream.chroot_base import make_chroot_base
-from openssi_build.upstream.mirror import find_host_mirror
 
 pytestmark = pytest.mark.integration
 
@@ -163,16 +162,13 @@ def peer(
 ) -> Iterator[tuple[chroot.Chroot, Modules, list[Path]]]:
     """A chroot with mkinitramfs, the kernel and the firmware packages in it."""
     needs("mmdebstrap")
-    mirror = find_host_mirror()
     top = tmp_path_factory.mktemp("tree")
     (top / "kernels").symlink_to(root / "kernels")
     held = qualified_kernels.fetch_kernel(Project(top, cache, Settings()), request.param)
     firmware = ("firmware-bnx2", "firmware-misc-nonfree", "firmware-realtek")  # those that both releases have
     inputs, problems = initrd_images.fetch_initrd_inputs(project, InitrdSettings(firmware=firmware), held)
     assert not problems
-    with chroot.Chroot(
-        make_chroot_base(cache, "trixie", ["busybox-static", "initramfs-tools", "zstd"], mirror=mirror)
-    ) as place:
+    with chroot.Chroot(checker_base(cache)) as place:
         place.copy_in(held.tree / "boot", "/boot")
         place.copy_in(inputs.kernel.directory, f"/usr/lib/modules/{held.abi}")
         for directory in inputs.firmware:

@@ -66,6 +66,11 @@ def small_base(cache: Path) -> Path:
     return make_chroot_base(cache, "trixie", _SMALL)
 
 
+def checker_base(cache: Path) -> Path:
+    """Return the tarball of a Debian with the programs that our packages and images are checked against."""
+    return make_chroot_base(cache, "trixie", ["busybox-static", "initramfs-tools", "lintian", "zstd"])
+
+
 class PackageChroot:
     """A Debian that has all but our packages, and those in /debs."""
 
