@@ -70,6 +70,8 @@ def test_a_confined_program_may_open_its_files_by_context_dependent_links(machin
     ]
     _, out, err = machine.session.status(profile)
     assert b"/cluster/self/etc/chrony/" in out + err
+    # Each profile still compiles with the aliases; the lab's disk has only some.
+    machine.session.run(["apparmor_parser", "--skip-kernel-load", "--skip-cache", "/etc/apparmor.d"])
 
 
 JOURNAL = "var/lib/openssi/undo/journal"

@@ -6,7 +6,14 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, failover_settings, moved_filesystems, node_directories, nodes, service_address
+from openssi.cluster import (
+    configuration,
+    failover_settings,
+    moved_filesystems,
+    node_directories,
+    nodes,
+    service_address,
+)
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files

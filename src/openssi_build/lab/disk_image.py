@@ -40,6 +40,9 @@ _CHOSEN = (
     "unattended-upgrades",
 )
 
+# The profiles of the package apparmor that apply on this disk. An emulated machine would compile a hundred more, twice.
+_PROFILES = "busybox|lsb_release|unix-chkpwd|unprivileged_userns"
+
 # Where on the disk the packages of Debian lie that the cluster's packages need: the machine reaches our repository only.
 _OFFERED = "/var/lib/lab"
 
@@ -179,6 +182,7 @@ def mmdebstrap_command(machine: DiskDescription, tree: Path, parts: Path) -> lis
         f"--architectures={machine.platform.name}",
         f"--include={','.join(machine.packages)}",
         "--aptopt=Apt::Install-Recommends true",
+        "--dpkgopt=force-unsafe-io",
         "--dpkgopt=path-exclude=/usr/share/doc/*",
         "--dpkgopt=path-exclude=/usr/share/locale/*",
         "--dpkgopt=path-exclude=/usr/share/man/*",
@@ -217,6 +221,10 @@ def _customize(machine: DiskDescription) -> str:
             'rm -f "$1"/etc/ssh/ssh_host_* "$1/etc/machine-id" "$1"/var/cache/apt/*.bin',
             # as on a machine that has booted since it was installed: systemd does not set up everything once more
             'chroot "$1" systemd-machine-id-setup >/dev/null 2>&1; touch "$1/etc/.updated" "$1/var/.updated"',
+            f'grep -x "/etc/apparmor.d/[^/]*" "$1/var/lib/dpkg/info/apparmor.conffiles" | grep -Ev "/({_PROFILES})$"'
+            ' | chroot "$1" xargs rm',
+            'rm -f "$1/var/lib/man-db/auto-update"',  # there are no pages to index
+            'sed -i /force-unsafe-io/d "$1/etc/dpkg/dpkg.cfg.d/99mmdebstrap"',  # the machine's power may fail
             'chroot "$1" ssh-keygen -A >/dev/null',
             f'mkdir -p "$1{_OFFERED}/partial"',
             'APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get install --yes --download-only --no-install-recommends'
