@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
+from support.member_consoles import switch_all_off, type_in_layer
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
@@ -83,3 +84,47 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
         alone.wait("failover: this node has left the root", PATIENCE_S)
         alone.wait_end(PATIENCE_S)
     lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
+
+
+def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: Project, tmp_path: Path) -> None:
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    settings = FailoverSettings(
+        f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30, copies=mirrored_disks.COPIES
+    )
+    base = package_chroot.machine_base(project.root, project.cache)
+    with chroot.Chroot(base) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
+        content = small_members.make_root(project, session.path, tmp_path, pause_s=3)
+        run.run(["debugfs", "-w", "-f", "-", content], input=b"mkdir /broken\nclri /broken\n")
+        disks = mirrored_disks.make_mirrored_disks(session, tmp_path, content)
+        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        first, second, third = (members.start(number) for number in members.numbers)
+        first.wait("both copies of the root are equal", PATIENCE_S)
+        third.wait(r"WRITTEN 3-2\.", PATIENCE_S)
+        third.send("start ls /broken\n")
+        for server in first, second:
+            server.wait("Kernel panic.*EXT4-fs", PATIENCE_S)
+            server.wait_end(PATIENCE_S)
+        lab.machines.pop(3).kill()
+
+        # The rescue systems.
+        with disks[2].open("r+b") as disk:
+            disk.seek(MIB)
+            disk.write(replay_journal(disks[2]).read_bytes())
+        partition = tmp_path / "partition"
+        partition.write_bytes(disks[1].read_bytes()[MIB : (2 + SIZE_MIB) * MIB])
+        run.run(["wipefs", "--all", "--force", partition])
+        with disks[1].open("r+b") as disk:
+            disk.seek(MIB)
+            disk.write(partition.read_bytes())
+
+        second = members.start(2, "ssi.alone")
+        second.wait(r"WRITTEN 2-\d+\.", PATIENCE_S)
+        first = members.start(1)
+        first.wait(r"DRBD knows nothing[\s\S]*WRITTEN 1-\d+\.", PATIENCE_S)
+        # For ssi-failover on --copy, and the reboot.
+        type_in_layer(first, "drbdmeta --force 0 v08 /dev/vda1 internal create-md")
+        type_in_layer(first, "/lib/failover/mirror up 1")
+        second.wait("both copies of the root are equal", PATIENCE_S)
+        written = switch_all_off(lab)
+    lost_server.check_root(f"{disks[2]}?offset={MIB}", written)
+    lost_server.check_root(replay_journal(disks[1]), written)
