@@ -16,14 +16,18 @@ from openssi_build.bench.boot_stages import compare_boots, time_boot
 from openssi_build.bench.measure import BenchRow, print_rows
 from openssi_build.cache import make_once
 from openssi_build.lab import processes, watch
+from openssi_build.lab.disk_image import SCHEDULING
 from openssi_build.lab.machines import TCG_ARGUMENTS, Lab
 from openssi_build.lab.walk import BOOT_S
 from openssi_build.project import Project
 
 _EARLIER = "d9b02a3"  # before drivers in two parts, and before the sandboxes of the units
 _BAR = 0.6
-# All kernels get the same arguments: otherwise the tuning of the emulator would be measured.
-_FINISH = f"sed -i 's/console=[^ \"]*/& {TCG_ARGUMENTS}/' /boot/grub/grub.cfg /cluster/etc/cluster.toml; poweroff\n"
+# All kernels get the same arguments and scheduling: otherwise the tuning of the emulator would be measured.
+_FINISH = (
+    f"rm -f {SCHEDULING}; "
+    f"sed -i 's/console=[^ \"]*/& {TCG_ARGUMENTS}/' /boot/grub/grub.cfg /cluster/etc/cluster.toml; poweroff\n"
+)
 
 
 def bench_node_boot(project: Project, *, times: int = 3) -> bool:

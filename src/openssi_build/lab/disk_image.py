@@ -43,6 +43,8 @@ _CHOSEN = (
 # The profiles of the package apparmor that apply on this disk. An emulated machine would compile a hundred more, twice.
 _PROFILES = "busybox|lsb_release|unix-chkpwd|unprivileged_userns"
 
+SCHEDULING = "/etc/systemd/system/systemd-journald.service.d/lab.conf"  # of the first service that starts
+
 # Where on the disk the packages of Debian lie that the cluster's packages need: the machine reaches our repository only.
 _OFFERED = "/var/lib/lab"
 
@@ -109,6 +111,9 @@ def lab_files(console: str) -> dict[str, str]:
     return {
         # norandmaps for the nodes that share this root; sysctl.d would come after a third of their boot
         "/etc/mkinitrd/hooks/before-root/lab": "echo 0 >/proc/sys/kernel/randomize_va_space\n",
+        # tcg empties its caches at each switch between processes. With longer turns, which all inherit from systemd, a
+        # daemon-reload takes 0.6 of the time. The kernel's threads and the HA layer still run at once.
+        SCHEDULING: "[Service]\nExecStartPre=-+chrt --batch --sched-runtime 20000000 --pid 0 1\n",
         # nothing is installed at an hour of Debian's own choice
         "/etc/apt/apt.conf.d/99lab": 'APT::Periodic::Enable "0";\n',
         # A busy host makes a machine slow, and a device that comes late is not a fault: without it there is no prompt.
