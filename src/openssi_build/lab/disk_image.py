@@ -120,6 +120,11 @@ def lab_files(console: str) -> dict[str, str]:
         "/etc/systemd/system.conf.d/lab.conf": (
             "[Manager]\nDefaultDeviceTimeoutSec=30min\nDefaultTimeoutStartSec=30min\n"
         ),
+        # Debian's gives udev two minutes.
+        "/etc/systemd/system/ifupdown-pre.service.d/lab.conf": (
+            "[Service]\nTimeoutSec=30min\nExecStart=\n"
+            "ExecStart=sh -c '! ifquery --read-environment --list --exclude=lo | grep -q . || udevadm settle --timeout=1800'\n"
+        ),
         f"/etc/systemd/system/serial-getty@{console}.service.d/lab.conf": (
             # A shell of root without a login: systemd starts no manager of his units, which takes a tenth of a boot.
             "[Service]\nEnvironment=HOME=/root USER=root LOGNAME=root SHELL=/bin/bash\nWorkingDirectory=/root\nExecStart=\n"
