@@ -18,7 +18,7 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
     settings = failover_settings.read_failover_settings(cluster.root)
     if thorough and settings and not failover.is_layer_current(cluster, settings):
         yield "the members' boot image has older programs than this system", "ssi-failover update"
-    if bool(settings) != failover_settings.is_member(cluster.root):
+    if failover_settings.awaits_restart(cluster.root):
         text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
         yield text, "ssi-shutdown -r"
     elif settings:

@@ -161,6 +161,16 @@ def is_member(root: Path) -> bool:
     return (root / _MEMBER).exists()
 
 
+def uses_failover(root: Path) -> bool:
+    """Return True if root failover is switched on, or still runs on this node."""
+    return is_member(root) or (root / SETTINGS).exists()
+
+
+def awaits_restart(root: Path) -> bool:
+    """Return True if root failover begins or ends on this node with the next restart of the cluster."""
+    return is_member(root) != (root / SETTINGS).exists()
+
+
 def find_layer_root(root: Path) -> Path:
     """Return the root directory of the running HA layer, which only root can enter; without a layer it does not exist."""
     try:

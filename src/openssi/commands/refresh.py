@@ -48,8 +48,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _finish_failover_off(root: Path) -> None:
     """Remove what root failover has left if the restart after ssi-failover off was interrupted."""
-    on = (root / failover_settings.SETTINGS).exists() or failover_settings.is_member(root)
-    if not on and (root / moved_filesystems.LIST).exists():
+    if not failover_settings.uses_failover(root) and (root / moved_filesystems.LIST).exists():
         from openssi.cluster import failover  # it loads all of mkinitrd, which a boot need not wait for
 
         failover.finish_removal(root)

@@ -131,7 +131,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
     """Raise Error if root failover begins or ends with this restart, and one of the ``living`` nodes would start as before."""
-    if (cluster.root / failover_settings.SETTINGS).exists() == failover_settings.is_member(cluster.root):
+    if not failover_settings.awaits_restart(cluster.root):
         return
     for node in cluster.nodes:
         if node.number in living and localboot.has_unfinished_update(cluster, node):
@@ -186,7 +186,7 @@ def _require_living(living: Sequence[int], chosen: Sequence[int]) -> list[int]:
 def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], options: argparse.Namespace) -> int:
     """Reboot one node after the other, from this node: a connection to the init node would end when either of them goes."""
     own = configuration.this_node_number(root)
-    movable = failover_settings.is_member(root) or (root / failover_settings.SETTINGS).exists()
+    movable = failover_settings.uses_failover(root)
     if movable and own == first and not failover_settings.is_member(root):
         raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
     for number in plan_rolling(living, first, chosen, own, movable=movable):
