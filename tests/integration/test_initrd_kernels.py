@@ -168,7 +168,7 @@ def peer(
     firmware = ("firmware-bnx2", "firmware-misc-nonfree", "firmware-realtek")  # those that both releases have
     inputs, problems = initrd_images.fetch_initrd_inputs(project, InitrdSettings(firmware=firmware), held)
     assert not problems
-    with chroot.Chroot(checker_base(cache)) as place:
+    with chroot.Chroot(checker_base(project)) as place:
         place.copy_in(held.tree / "boot", "/boot")
         place.copy_in(inputs.kernel.directory, f"/usr/lib/modules/{held.abi}")
         for directory in inputs.firmware:

@@ -10,8 +10,8 @@ from support.package_chroot import checker_base
 
 
 def run_lintian(project: Project, changes: Path, log: Path) -> None:
-    """Run lintian over the packages that the .changes file names; raise CommandError when it reports anything."""
-    with chroot.Chroot(checker_base(project.cache)) as session:
+    """Run lintian of the project's suite over the packages that the .changes file names; raise CommandError when it reports anything."""
+    with chroot.Chroot(checker_base(project)) as session:
         for path in changes.parent.iterdir():
             session.copy_in(path, f"/lint/{path.name}")
         log.unlink(missing_ok=True)

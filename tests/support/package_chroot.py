@@ -9,6 +9,7 @@ from pathlib import Path
 
 from debian.deb822 import Deb822
 
+from openssi_build.project import Project
 from openssi_build.upstream import chroot
 from openssi_build.upstream.chroot import Chroot
 from openssi_build.upstream.chroot_base import make_chroot_base
@@ -66,9 +67,9 @@ def small_base(cache: Path) -> Path:
     return make_chroot_base(cache, "trixie", _SMALL)
 
 
-def checker_base(cache: Path) -> Path:
+def checker_base(project: Project) -> Path:
     """Return the tarball of a Debian with the programs that our packages and images are checked against."""
-    return make_chroot_base(cache, "trixie", ["busybox-static", "initramfs-tools", "lintian", "zstd"])
+    return project.chroot_base(["busybox-static", "initramfs-tools", "lintian", "zstd"])
 
 
 class PackageChroot:
