@@ -1,80 +1,65 @@
-"""The HA layer of root failover: an archive that a boot image of mkinitrd appends (``overlays``), with Debian's engine.
+"""The HA layer of root failover: two archives that a boot image of mkinitrd appends (``overlays``), with Debian's engine.
 
-The engine runs in the initramfs, below the root that it serves, and finds everything that it needs there.
+The engine runs in the initramfs, below the root that it serves, and finds everything that it needs there. The first archive is
+common to all clusters with the same packages; the second has what one cluster adds.
 """
 
 from __future__ import annotations
 
-import re
-import stat
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from openssi.core import run
+from openssi.core import elf, run
 from openssi.core.errors import Error
+from openssi.core.platforms import Architecture, host_architecture
 from openssi.initrd import codecs, cpio
+from openssi.initrd.libraries import read_with_libraries
 
 DATA = Path("usr/share/openssi/failover")
-_LIBRARY = re.compile(r"^\s*(?:\S+ => )?(/\S+) \(0x", re.MULTILINE)  # a line of ldd(1)
-_MISSING = re.compile(r"^\s*(\S+) => not found", re.MULTILINE)
-_ELF = b"\x7fELF"
+_MAGICS = (b"#!", elf.MAGIC)
 _LEVEL = 7  # of zstd: the layer is made seldom, and is most of the image; level 4 makes it 5 % larger
 
 
 def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, programs: Iterable[str] = ()) -> bytes:
-    """Return the archive: ``programs`` and those that ``data``/programs lists, with their libraries, ``data``/layer, ``texts`` by path.
+    """Return the archive of read_common_files(), followed by one with further ``programs``, their libraries, and ``texts`` by path.
 
-    Equal files give equal bytes. Error names a program that is not installed.
+    Equal files give equal bytes. Error names a program or library that is not installed.
     """
-    data = data or root / DATA
-    program_list = list(_list_programs(root, data / "programs"))
-    for name in programs:
-        matches = sorted(root.glob(name.strip("/")))
-        if not matches:
-            raise Error(f"{name}: not installed", hint=run.missing_program(Path(name).name).hint)
-        program_list += matches
-    linked = [path for path in program_list if path.is_file() and _is_elf(path)]
-    entries = {_name(root, path): _entry(root, path) for path in (*program_list, *_libraries(root, linked))}
-    for path in sorted((data / "layer").rglob("*")):
-        if path.is_file():
-            text = path.read_bytes()
-            name = str(path.relative_to(data / "layer"))
-            entries[name] = cpio.file_entry(name, text, 0o755 if text.startswith(b"#!") else 0o644)
-    entries |= {name: cpio.file_entry(name, text.encode()) for name, text in texts.items()}
-    archive = cpio.pack_cpio(cpio.add_directories(entries.values()), date=0)
-    return codecs.compress_archive(archive, "zstd", _LEVEL)
+    platform = host_architecture()
+    common = read_common_files(root, data or root / DATA, platform)
+    names = [
+        name
+        for program in programs
+        for name in _find_files(root, program, program, run.missing_program(Path(program).name).hint)
+    ]
+    own = {name: content for name, content in read_with_libraries(root, names, platform).items() if name not in common}
+    return pack_files(common) + pack_files(own | {f"/{name}": text.encode() for name, text in texts.items()})
 
 
-def _list_programs(root: Path, path: Path) -> Iterator[Path]:
+def read_common_files(root: Path, data: Path, platform: Architecture) -> dict[str, bytes]:
+    """Return by absolute path what every layer has: the files of ``root`` in ``data``/programs, their libraries, and ``data``/layer."""
+    top = data / "layer"
+    ours = {f"/{path.relative_to(top)}": path.read_bytes() for path in top.rglob("*") if path.is_file()}
+    return read_with_libraries(root, _list_programs(root, data / "programs"), platform) | ours
+
+
+def pack_files(contents: Mapping[str, bytes]) -> bytes:
+    """Return one compressed archive of ``contents`` by absolute path; programs and libraries are executable."""
+    entries = [
+        cpio.file_entry(name.lstrip("/"), content, 0o755 if "bin/" in name or content.startswith(_MAGICS) else 0o644)
+        for name, content in sorted(contents.items())
+    ]
+    return codecs.compress_archive(cpio.pack_cpio(cpio.add_directories(entries), date=0), "zstd", _LEVEL)
+
+
+def _list_programs(root: Path, path: Path) -> Iterator[str]:
     for number, line in enumerate(path.read_text().splitlines(), 1):
-        name = line.partition("#")[0].strip()
-        if not name:
-            continue
-        matches = sorted(root.glob(name.strip("/")))
-        if not matches:
-            raise Error(f"{path}:{number}: {name}: not installed", hint="apt install openssi-failover")
-        for match in matches:
-            yield from sorted(file for file in match.rglob("*") if file.is_file()) if match.is_dir() else [match]
+        if pattern := line.partition("#")[0].strip():
+            yield from _find_files(root, pattern, f"{path}:{number}: {pattern}", "apt install openssi-failover")
 
 
-def _is_elf(path: Path) -> bool:
-    with path.open("rb") as stream:
-        return stream.read(4) == _ELF
-
-
-def _libraries(root: Path, programs: list[Path]) -> list[Path]:
-    """Return the libraries of ``programs`` as the dynamic linker finds them, with the linker itself."""
-    enter = [] if root == Path("/") else ["chroot", str(root)]
-    listing = run.output([*enter, "ldd", *(f"/{_name(root, path)}" for path in programs)]).decode()
-    if lacking := _MISSING.search(listing):
-        raise Error(f"{lacking[1]}: a library of the HA layer is not installed", hint="apt --fix-broken install")
-    return [root / name.lstrip("/") for name in sorted(set(_LIBRARY.findall(listing)))]
-
-
-def _name(root: Path, path: Path) -> str:
-    return str(path.relative_to(root))
-
-
-def _entry(root: Path, path: Path) -> cpio.CpioEntry:
-    content = path.read_bytes()
-    return cpio.file_entry(_name(root, path), content, stat.S_IMODE(path.stat().st_mode) | 0o444)
+def _find_files(root: Path, pattern: str, where: str, hint: str | None) -> list[str]:
+    paths = [path for match in root.glob(pattern.strip("/")) for path in (match, *match.rglob("*")) if path.is_file()]
+    if not paths:
+        raise Error(f"{where}: not installed", hint=hint)
+    return sorted(f"/{path.relative_to(root)}" for path in paths)
