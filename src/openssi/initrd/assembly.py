@@ -59,6 +59,7 @@ class InitrdContent(NamedTuple):
     plain: tuple[cpio.CpioEntry, ...]  # stored uncompressed
     packed: tuple[cpio.CpioEntry, ...]  # compressed
     date: int = 0
+    overlays: tuple[Path, ...] = ()
 
 
 def plan_initrd(inputs: InitrdInputs) -> InitrdContent:
@@ -86,6 +87,7 @@ def plan_initrd(inputs: InitrdInputs) -> InitrdContent:
         plain=tuple(cpio.add_directories(plain)) if plain else (),
         packed=tuple(cpio.add_directories(packed)),
         date=_date(inputs, sources),
+        overlays=inputs.overlays,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import stat
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 from openssi.initrd import codecs
 from openssi.initrd.assembly import InitrdContent
@@ -28,7 +29,19 @@ def summarize_initrd(content: InitrdContent, size: int) -> dict[str, object]:
             for entry in content.packed
             if entry.content and not entry.name.startswith("lib/firmware/")
         ],
+        "overlays": [
+            {
+                "name": path.name,
+                "size": path.stat().st_size,
+                "files": [{"name": name, "size": length} for name, length in _list_overlay(path)],
+            }
+            for path in content.overlays
+        ],
     }
+
+
+def _list_overlay(path: Path) -> list[tuple[str, int]]:
+    return [(name, len(content)) for name, (_, content) in _contents(path.read_bytes(), str(path)).items() if content]
 
 
 def initrd_report_lines(content: InitrdContent, size: int) -> Iterator[str]:
@@ -46,6 +59,9 @@ def initrd_report_lines(content: InitrdContent, size: int) -> Iterator[str]:
     yield f"base: {len(rest)}, {sum(len(entry.content) for entry in rest):,} bytes before compression"
     for entry in rest:
         yield f"  {len(entry.content):>10,}  {entry.name}"
+    for path in content.overlays:
+        yield f"overlay {path.name}: {path.stat().st_size:,} bytes in the image"
+        yield from (f"  {length:>10,}  {name}" for name, length in _list_overlay(path))
     yield from missing_firmware_lines(content.missing)
 
 

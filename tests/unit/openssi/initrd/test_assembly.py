@@ -58,6 +58,17 @@ def test_an_uncompressed_overlay_begins_where_the_kernel_reads_it(
     assert (len(image) - len(archive)) % 4 == 0
 
 
+def test_the_report_lists_the_files_of_an_overlay(kernel: Modules, root: Path, tmp_path: Path) -> None:
+    archive = cpio.pack_cpio(cpio.add_directories([cpio.file_entry("etc/motd", b"hello")]), 0)
+    (tmp_path / "more.img").write_bytes(archive)
+    content = assembly.plan_initrd(_inputs("af_packet", kernel, root)._replace(overlays=(tmp_path / "more.img",)))
+    heading, line = list(report.initrd_report_lines(content, 0))[-2:]
+    assert (heading, line.split()) == (f"overlay more.img: {len(archive):,} bytes in the image", ["5", "etc/motd"])
+    assert report.summarize_initrd(content, 0)["overlays"] == [
+        {"name": "more.img", "size": len(archive), "files": [{"name": "etc/motd", "size": 5}]}
+    ]
+
+
 def test_a_module_in_zstd_is_unpacked(kernel: Modules, root: Path) -> None:
     entries = {entry.name: entry.content for entry in _plan("tg3", kernel, root).packed}
     assert entries["lib/modules/6.1-test/kernel/drivers/net/tg3.ko"].startswith(b"\x7fELF")
