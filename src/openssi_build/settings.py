@@ -105,6 +105,7 @@ class RepositorySettings:
     by_hash_generations: int = 5  # old indexes kept at least, in addition to those replaced within the last day
     packages: tuple[str, ...] = ()  # packages that may be published besides our own; ``lib*``: a prefix
     accept: tuple[str, ...] = ()  # packages that break Debian Policy, but not dpkg: "NAME: reason"
+    failover_layer: bool = False  # the boot images have the common part of the HA layer, too
     suite_tables: tuple[SuiteSettings, ...] = field(default=(), metadata=config.DERIVED)  # the [[suite]] tables
     accepted: tuple[str, ...] = field(default=(), metadata=config.DERIVED)  # the names in every ``accept``
 

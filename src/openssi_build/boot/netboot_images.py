@@ -16,7 +16,7 @@ from openssi.core.platforms import Architecture
 from openssi.netboot import loaders, media, sync, tftp_tree
 from openssi.netboot.kernel_images import BootChoice, name_served_image
 from openssi.netboot.network import NetbootNode, Network
-from openssi_build.boot import initrd_images, manifest, qualified_kernels
+from openssi_build.boot import common_layer, initrd_images, manifest, qualified_kernels
 from openssi_build.boot.manifest import TREE
 from openssi_build.boot.provenance import Provenance
 from openssi_build.packages import source_package
@@ -90,17 +90,21 @@ def update_netboot_images(
         platform=project.platform,
     )
     parts = media.find_medium_parts(loader_tree.tree, project.platform)
+    layer = common_layer.build_common_layer(project) if project.settings.repository.failover_layer else None
+    layer_packages = {layer.name: layer.packages} if layer else {}
     with files.lock_file(out / ".lock"):
         changed = sync.sync_tftp_tree(out / TREE, plan).lines()
         changed += [f"written  {name}" for name in _media(out, parts)]
+        changed += common_layer.place_common_layer(layer, out)
         paths = [f"{TREE}/{name}" for name in (*plan.images, *plan.loaders, *plan.entries)]
         provenance = Provenance(
             project.settings.repository,
             project.architecture,
             source_package.read_source_version(project.root),
-            _made_of(project, loader_tree, images),
+            _made_of(project, loader_tree, images) | layer_packages,
         )
-        written = manifest.write_manifest(out, sorted([*paths, *media.media_kinds(parts)]), provenance, signer)
+        paths += [*media.media_kinds(parts), *layer_packages]
+        written = manifest.write_manifest(out, sorted(paths), provenance, signer)
         changed += [f"written  {name}" for name in written]
     return NetbootResult(out, tuple(manifest.read_sums(out)), tuple(changed), signer.fingerprints)
 

@@ -170,12 +170,12 @@ class Apt:
         self.update()
         words = list(dict.fromkeys(names))
         noted = self._shown()
-        records = dict(noted)
+        records = noted | self._show_candidates([word for word in words if word not in noted and "=" not in word])
         packages: dict[str, DebianPackage] = {}
         for word in words:
             chosen_version = self.chosen_versions.get(word)
             for request in [f"{word}={chosen_version}", word] if chosen_version else [word]:
-                package = records.get(request) or self._show_candidate(request)
+                package = records.get(request) or next(iter(self._show_candidates([request]).values()), None)
                 if package:
                     packages[word] = records[request] = package
                     break
@@ -189,13 +189,17 @@ class Apt:
             files.write_file(self.root / "shown.json", json.dumps(notes), durable=False)
         return packages
 
-    def _show_candidate(self, word: str) -> DebianPackage | None:
-        code, out, _ = run_status(["apt-cache", "show", "--no-all-versions", "--", word], env=self._env, timeout=60)
-        stanza = out.decode().split("\n\n", 1)[0]
-        return parse_package(stanza) if code == 0 and stanza.strip() else None
+    def _show_candidates(self, words: Sequence[str]) -> dict[str, DebianPackage]:
+        """Return by name the candidates of those ``words`` that the mirror has."""
+        packages = self._show_stanzas(["--no-all-versions", "--", *words]) if words else []
+        return {package.name: package for package in packages}
+
+    def _show_stanzas(self, arguments: Sequence[str]) -> list[DebianPackage]:
+        code, out, _ = run_status(["apt-cache", "show", *arguments], env=self._env, timeout=60)
+        return [parse_package(stanza) for stanza in out.decode().split("\n\n") if stanza.strip()] if code == 0 else []
 
     def _shown(self) -> dict[str, DebianPackage]:
-        """Return the packages noted at an earlier call for the same lists: asking apt takes half a second a package."""
+        """Return the packages noted at an earlier call for the same lists: asking apt takes half a second."""
         try:
             noted = json.loads((self.root / "shown.json").read_bytes())
             if noted["lists"] == self.lists:
@@ -211,11 +215,16 @@ class Apt:
         match = re.search(r"^Depends: (.*)$", stanza, re.MULTILINE)
         return match[1] if match else ""
 
+    def resolve(self, names: Sequence[str]) -> list[str]:
+        """Return the sorted names of all packages that apt would install for ``names`` on an empty system, without recommended ones."""
+        self.update()
+        argv = ["apt-get", "--simulate", "--no-install-recommends", "install", "--", *names]
+        return sorted(re.findall(r"^Inst (\S+)", output(argv, env=self._env, timeout=_TIMEOUT).decode(), re.MULTILINE))
+
     def versions(self, name: str) -> list[DebianPackage]:
         """Return every version of ``name`` that the mirror has, newest first as apt lists them."""
         self.update()
-        code, out, _ = run_status(["apt-cache", "show", "--", name], env=self._env, timeout=60)
-        return [parse_package(stanza) for stanza in out.decode().split("\n\n") if stanza.strip()] if code == 0 else []
+        return self._show_stanzas(["--", name])
 
     def download(self, names: Sequence[str]) -> dict[str, Path]:
         """Return the .deb of each package by name, fetched where the cache lacks it and checked by apt against the signed lists."""

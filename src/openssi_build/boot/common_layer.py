@@ -1,0 +1,87 @@
+"""The part of the HA layer that is common to all clusters, made of Debian's unpacked packages by the code that nodes run."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from debian.deb822 import Deb822
+
+from openssi.core import files, run
+from openssi.core.digests import hash_file
+from openssi.initrd import failover_layer
+from openssi_build.cache import make_once_checked
+from openssi_build.packages import source_package
+from openssi_build.project import Project
+from openssi_build.upstream.debian_packages import DebianPackage
+
+_ESSENTIAL = ("base-files", "util-linux")  # no package depends on them; the first has the links /lib and /lib64
+_IMAGE, _PACKAGES = "layer.img", "packages"  # in the cache
+
+
+@dataclass(frozen=True)
+class CommonLayer:
+    """The archive in the cache, its name among the boot images, and the packages of Debian that have a file in it."""
+
+    path: Path
+    name: str
+    packages: list[DebianPackage]
+
+
+def build_common_layer(project: Project) -> CommonLayer:
+    """Return the layer of the versions that the mirror has; no program of these packages is run."""
+    source = project.apt()
+    packages = source.show(source.resolve([*_ESSENTIAL, *_read_dependencies(project.root)]))
+    digests = " ".join(package.sha256 for package in packages.values())
+    key = source_package.hash_build_inputs(project.root, {}, digests, source_package.Surroundings())
+    directory = make_once_checked(
+        project.cache / "failover" / key, partial(_build, project, list(packages)), project.say
+    )
+    image, used = directory / _IMAGE, (directory / _PACKAGES).read_text().split()
+    return CommonLayer(image, f"failover-{hash_file(image)[:16]}.img", [packages[name] for name in used])
+
+
+def place_common_layer(layer: CommonLayer | None, out: Path) -> list[str]:
+    """Make ``layer`` the only one in the directory ``out``; return a line for each change."""
+    lines = []
+    if layer and files.write_if_changed(out / layer.name, layer.path.read_bytes()):
+        lines.append(f"written  {layer.name}")
+    for path in sorted(out.glob("failover-*.img")):
+        if not layer or path.name != layer.name:
+            path.unlink()
+            lines.append(f"removed  {path.name}")
+    return lines
+
+
+def _read_dependencies(root: Path) -> list[str]:
+    stanzas = Deb822.iter_paragraphs((root / "debian/control").read_text())
+    depends = next(stanza["Depends"] for stanza in stanzas if stanza.get("Package") == "openssi-failover")
+    return re.findall(r"(?:^|,)\s*(?!openssi)([a-z0-9.+-]+)", depends)
+
+
+def _build(project: Project, names: list[str], directory: Path) -> None:
+    project.say(f"HA layer: unpacking {len(names)} packages")
+    debs = project.apt().download(names)
+    # Closed to other users: the packages have setuid programs.
+    with tempfile.TemporaryDirectory(dir=directory.parent) as closed:
+        tree = Path(closed).resolve() / "tree"
+        owners = _unpack(debs, tree)
+        contents = failover_layer.read_common_files(tree, project.root / "failover", project.platform)
+        paths = {(tree / name.lstrip("/")).resolve() for name in contents}
+    directory.mkdir()
+    files.write_file(directory / _IMAGE, failover_layer.pack_files(contents))
+    files.write_file(directory / _PACKAGES, "\n".join(sorted({owners[path] for path in paths & owners.keys()})))
+
+
+def _unpack(debs: Mapping[str, Path], tree: Path) -> dict[Path, str]:
+    """Unpack ``debs`` into ``tree``; return the name of each file's package."""
+    owners = {}
+    for name, deb in debs.items():
+        listing = run.output(["dpkg-deb", "--vextract", deb, tree], timeout=300)
+        owners |= {tree / os.fsdecode(line): name for line in listing.splitlines()}
+    return owners
