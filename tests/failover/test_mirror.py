@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab import mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
-from openssi_build.lab.small_members import MIB, SIZE_MIB
+from openssi_build.lab.small_members import MIB, SIZE_MIB, SmallMembers
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
@@ -40,36 +41,43 @@ def replay_journal(disk: Path) -> Path:
     return filesystem
 
 
-def test_a_further_filesystem_with_copies_moves_with_the_root(project: Project, tmp_path: Path) -> None:
+@contextmanager
+def open_members(
+    project: Project, directory: Path, *, further: bool = False, damage: bytes = b""
+) -> Iterator[SmallMembers]:
+    """Yield machines with copies of the root, after the commands ``damage`` of debugfs(8), and of a ``further`` filesystem."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    copies = (*mirrored_disks.COPIES, *mirrored_disks.FURTHER_COPIES)
+    copies = (*mirrored_disks.COPIES, *(mirrored_disks.FURTHER_COPIES if further else ()))
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30, copies=copies)
-    base, image = package_chroot.machine_base(project.root, project.cache), tmp_path / "further.img"
-    with chroot.Chroot(base) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        device = settings.volumes[small_members.FURTHER]
-        content = small_members.make_root(project, session.path, tmp_path, further=image, further_device=device)
-        disks = mirrored_disks.make_mirrored_disks(session, tmp_path, content)
-        further = mirrored_disks.make_mirrored_disks(session, tmp_path, image, mirrored_disks.FURTHER_COPIES)
-        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
-        last, written = lost_server.lose_the_server(
-            replace(members, further=further), before_end="both copies of the root are equal"
+    base = package_chroot.machine_base(project.root, project.cache)
+    image = directory / "further.img" if further else None
+    with chroot.Chroot(base) as session, Lab(directory, directory, nice=-10) as lab:
+        device = settings.volumes.get(small_members.FURTHER, "")
+        content = small_members.make_root(
+            project, session.path, directory, further=image, pause_s=3 if damage else 1, further_device=device
         )
-    lost_server.check_root(f"{further[last]}?offset={MIB}", written, "/")
-    lost_server.check_root(replay_journal(further[3 - last]), written, "/")
+        run.run(["debugfs", "-w", "-f", "-", content], input=damage)
+        disks = mirrored_disks.make_mirrored_disks(session, directory, content)
+        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        if image:
+            more = mirrored_disks.make_mirrored_disks(session, directory, image, mirrored_disks.FURTHER_COPIES)
+            members = replace(members, further=more)
+        yield members
+
+
+def test_a_further_filesystem_with_copies_moves_with_the_root(project: Project, tmp_path: Path) -> None:
+    with open_members(project, tmp_path, further=True) as members:
+        last, written = lost_server.lose_the_server(members, before_end="both copies of the root are equal")
+    lost_server.check_root(f"{members.further[last]}?offset={MIB}", written, "/")
+    lost_server.check_root(replay_journal(members.further[3 - last]), written, "/")
 
 
 @pytest.mark.parametrize("lose", [Machine.kill, cut_off])
 def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is_lost(
-    project: Project, root: Path, cache: Path, tmp_path: Path, lose: Callable[[Machine], None]
+    project: Project, tmp_path: Path, lose: Callable[[Machine], None]
 ) -> None:
-    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    settings = FailoverSettings(
-        f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30, copies=mirrored_disks.COPIES
-    )
-    with chroot.Chroot(package_chroot.machine_base(root, cache)) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        content = small_members.make_root(project, session.path, tmp_path)
-        disks = mirrored_disks.make_mirrored_disks(session, tmp_path, content)
-        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+    with open_members(project, tmp_path) as members:
+        disks = members.disks
         last, written = lost_server.lose_the_server(members, lose, "both copies of the root are equal")
         lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
         lost_server.check_root(replay_journal(disks[3 - last]), written)
@@ -87,16 +95,8 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
 
 
 def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: Project, tmp_path: Path) -> None:
-    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    settings = FailoverSettings(
-        f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=30, copies=mirrored_disks.COPIES
-    )
-    base = package_chroot.machine_base(project.root, project.cache)
-    with chroot.Chroot(base) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        content = small_members.make_root(project, session.path, tmp_path, pause_s=3)
-        run.run(["debugfs", "-w", "-f", "-", content], input=b"mkdir /broken\nclri /broken\n")
-        disks = mirrored_disks.make_mirrored_disks(session, tmp_path, content)
-        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+    with open_members(project, tmp_path, damage=b"mkdir /broken\nclri /broken\n") as members:
+        lab, disks = members.lab, members.disks
         first, second, third = (members.start(number) for number in members.numbers)
         first.wait("both copies of the root are equal", PATIENCE_S)
         third.wait(r"WRITTEN 3-2\.", PATIENCE_S)
