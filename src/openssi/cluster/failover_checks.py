@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from openssi.cluster import failover, failover_engine, failover_settings, failover_state, moved_filesystems
 from openssi.cluster.configuration import Cluster
 
-_TIMEOUT_S = 20  # an engine that hangs must not hide the rest of the status
+_TIMEOUT_S = 20  # an engine or a member that hangs must not hide the rest of the status
 
 
 def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tuple[str, str]]:
-    """Yield text and remedy of each problem; Error if the engine does not answer.
+    """Yield text and remedy of each problem; Error if the engine or a member does not answer.
 
     ``thorough`` adds what is slow: the members' image, and the disks of the nodes that would take over.
     """
@@ -23,8 +23,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
         yield text, "ssi-shutdown -r"
     elif settings:
         state = failover_state.query_failover_state(settings, timeout=_TIMEOUT_S)
-        for line in failover_state.list_failover_warnings(cluster, state):
+        for line in failover_state.list_failover_warnings(cluster, state, timeout=_TIMEOUT_S):
             yield line, "see ssi-failover"
         for number in failover_engine.list_successors(state.members, cluster.root_capable) if thorough else []:
-            for line in moved_filesystems.list_unusable_disks(cluster, settings, number):
+            for line in moved_filesystems.list_unusable_disks(cluster, settings, number, _TIMEOUT_S):
                 yield line, f"onnode {number} lsblk"

@@ -28,12 +28,12 @@ class FailoverState:
 
 
 def query_failover_state(settings: FailoverSettings, *, timeout: float = run.PATIENCE_S) -> FailoverState:
-    """Ask the engine on this node; Error if pacemaker or corosync does not answer within ``timeout`` seconds."""
+    """Ask the engine on this node; Error if it or the root's server does not answer within ``timeout`` seconds."""
     report = failover_engine.read_engine_report(timeout)
     members = failover_engine.parse_engine_report(report)
     server = next((member.number for member in members if member.serves), None)
     others = [m.number for m in members if m.online and not m.serves and settings.partitions_of(m.number)]
-    other_copy = root_copies.query_other_copy(server, others) if settings.copies and server else ""
+    other_copy = root_copies.query_other_copy(server, others, timeout) if settings.copies and server else ""
     votes = engine_votes.query_votes(timeout)
     witness_votes = votes.witness if settings.witness_host else None
     return FailoverState(
@@ -47,8 +47,11 @@ def query_failover_state(settings: FailoverSettings, *, timeout: float = run.PAT
     )
 
 
-def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[str]:
-    """Yield a line for each thing in ``state`` that needs the administrator."""
+def list_failover_warnings(cluster: Cluster, state: FailoverState, *, timeout: float = run.PATIENCE_S) -> Iterator[str]:
+    """Yield a line for each thing in ``state`` that needs the administrator.
+
+    After them, Error if the root's server does not report its filesystems within ``timeout`` seconds.
+    """
     if state.in_maintenance:
         yield "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
     for number in (member.number for member in state.members if not member.online):
@@ -56,8 +59,6 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[s
     for number in (member.number for member in state.members):
         if failover_engine.awaits_administrator(cluster.root, number):
             yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
-    if state.server:
-        yield from moved_filesystems.list_filesystem_problems(cluster, state.server)
     if state.server not in (None, cluster.init_node.number):
         yield f"node {state.server} serves the root, but is not the init node yet: if that lasts, is its /run full?"
     yield from state.failed_fences
@@ -69,3 +70,5 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState) -> Iterator[s
         yield "the witness does not vote"
     if state.votes.total <= state.votes.quorum:
         yield f"{state.votes.total} of {state.votes.expected} vote: the next failure stops the cluster"
+    if state.server:
+        yield from moved_filesystems.list_filesystem_problems(cluster, state.server, timeout)

@@ -15,6 +15,7 @@ from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import IN_LAYER, OFF_HINT, FailoverSettings
 from openssi.cluster.fstab import FstabEntry
+from openssi.core import run
 from openssi.core.errors import Error
 
 LIST = "cluster/etc/failover.fstab"
@@ -114,19 +115,20 @@ def mount_moved(cluster: Cluster) -> None:
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 
 
-def list_filesystem_problems(cluster: Cluster, server: int) -> list[str]:
+def list_filesystem_problems(cluster: Cluster, server: int, timeout: float = run.PATIENCE_S) -> list[str]:
     """Return a line for the root, and each filesystem in LIST, that node ``server`` does not serve as it should."""
     table = derived_files.read_text_or_empty(cluster.root / LIST)
-    lines = remote_commands.ask_node(server, [IN_LAYER, "sh", "-c", SERVED]) if table else []
+    lines = remote_commands.ask_node(server, [IN_LAYER, "sh", "-c", SERVED], timeout=timeout) if table else []
     return [f"node {server}: {line}" for line in compare_served(table, lines)]
 
 
-def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: int) -> list[str]:
+def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: int, timeout: float) -> list[str]:
     """Return a line for each shared disk that node ``number`` could not write to if it took the root."""
     entries = fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / LIST))
     devices = [] if settings.copies else [settings.device]
     devices += [e.device for e in entries if e.device not in settings.volumes.values() and "ro" not in e.options]
-    lines = remote_commands.ask_node(number, [IN_LAYER, "sh", "-c", UNUSABLE, "sh", *devices]) if devices else []
+    argv = [IN_LAYER, "sh", "-c", UNUSABLE, "sh", *devices]
+    lines = remote_commands.ask_node(number, argv, timeout=timeout) if devices else []
     return [f"node {number}: {line}" for line in lines]
 
 

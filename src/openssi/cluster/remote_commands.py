@@ -39,13 +39,15 @@ def run_on_node(number: int, argv: Sequence[str], *, timeout: float | None = Non
     return NodeResult(number, status, b"\n".join([*out.splitlines(), *err.splitlines(), b""]) if status else out)
 
 
-def ask_node(number: int, argv: Sequence[str], *, program: str = "", hint: str = "") -> list[str]:
+def ask_node(
+    number: int, argv: Sequence[str], *, program: str = "", hint: str = "", timeout: float = run.PATIENCE_S
+) -> list[str]:
     """Return the lines that ``argv`` prints on node ``number``; Error with the last one when it fails.
 
-    ``program`` is the word of ``argv`` by which its messages begin, by default the first.
+    ``program`` is the word of ``argv`` by which its messages begin, by default the first. ``timeout`` is in seconds.
     """
     program = program or argv[0]
-    result = run_on_node(number, argv, timeout=run.PATIENCE_S)
+    result = run_on_node(number, argv, timeout=timeout)
     lines = result.output.decode(errors="replace").strip().splitlines()
     if result.status != 0:
         reason = (

@@ -18,6 +18,7 @@ from openssi.cluster.failover_settings import (
     FailoverSettings,
     is_member,
 )
+from openssi.core import run
 from openssi.core.errors import Error
 
 _PROGRAM = "/usr/lib/openssi/mirror-disks"
@@ -176,12 +177,12 @@ def _ask(number: int, command: Sequence[str]) -> list[str]:
     return remote_commands.ask_node(number, command, hint="see README.drbd")
 
 
-def query_other_copy(server: int, others: Sequence[int] = ()) -> str:
+def query_other_copy(server: int, others: Sequence[int] = (), timeout: float = run.PATIENCE_S) -> str:
     """Return how the copy beside that of the node ``server`` is: empty if both are equal, else words for an administrator.
 
     ``others`` has the node with that copy if it is up: it may be the only one that has found a split brain.
     """
-    report = "\n".join(_ask(server, ["cat", "/proc/drbd"]))
+    report = "\n".join(remote_commands.ask_node(server, ["cat", "/proc/drbd"], timeout=timeout))
     for number in others if "cs:WFConnection" in report else ():
         if _REFUSED.encode() in remote_commands.run_on_node(number, ["cat", "/proc/drbd"], timeout=_TIMEOUT_S).output:
             return _SPLIT_BRAIN

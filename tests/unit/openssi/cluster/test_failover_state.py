@@ -12,15 +12,17 @@ from support.commands import run_command
 
 from openssi.cluster import (
     configuration,
+    engine_votes,
     failover,
     failover_checks,
     failover_engine,
     failover_settings,
     health,
     membership,
+    moved_filesystems,
     remote_commands,
 )
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core import files, run
 
 MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
@@ -53,7 +55,7 @@ class Engine:
         monkeypatch.setenv("OPENSSI_ROOT", str(root))
         monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
         monkeypatch.setattr(membership, "read_members", lambda _: {})
-        monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
+        monkeypatch.setattr(remote_commands, "ask_node", lambda *_, **__: [])
         monkeypatch.setattr(failover, "is_layer_current", lambda *_: True)
         monkeypatch.setattr(failover_engine, "read_engine_report", lambda *_: report.encode())
         monkeypatch.setattr(run, "run_status", lambda *_, **__: (0, "\n".join(lines).encode(), b""))
@@ -116,9 +118,30 @@ def test_the_screen_does_not_wait_for_an_engine_that_hangs(
     assert "failover: not checked" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize(("question", "node"), [("disk", 2), ("filesystems", 1), ("copy", 1)])
+def test_monitoring_does_not_wait_for_a_member_that_hangs(
+    question: str, node: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ask_node, run_status = remote_commands.ask_node, run.run_status
+    Engine().run_on(tmp_path, monkeypatch)
+    votes = engine_votes.query_votes(1)
+    monkeypatch.setattr(engine_votes, "query_votes", lambda _: votes)
+    monkeypatch.setattr(remote_commands, "ask_node", ask_node)
+    monkeypatch.setattr(run, "run_status", run_status)
+    files.write_file(tmp_path / "onnode", "#!/bin/sh\nexec sleep 60\n", mode=0o755)
+    monkeypatch.setattr(remote_commands, "ONNODE", str(tmp_path / "onnode"))
+    monkeypatch.setattr(failover_checks, "_TIMEOUT_S", 0.1)
+    if question == "filesystems":
+        files.write_file(tmp_path / moved_filesystems.LIST, "UUID=1 / ext4 rw\n")
+    if question == "copy":
+        copies = tuple(Copy(number, f"PARTUUID={number}", "internal") for number in (1, 2))
+        files.write_file(tmp_path / failover_settings.SETTINGS, FailoverSettings("UUID=1", copies=copies).text)
+    assert check(tmp_path)[-1].startswith(f"not checked: node {node}: ")
+
+
 def test_monitoring_asks_the_next_server_for_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Engine().run_on(tmp_path, monkeypatch)
-    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: [f"finds no disk with {argv[-1]}"])
+    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv, timeout: [f"finds no disk with {argv[-1]}"])
     assert check(tmp_path) == ["node 2: finds no disk with UUID=1"]
 
 

@@ -90,5 +90,5 @@ def test_a_filesystem_that_is_not_served_as_listed_is_named(
 ) -> None:
     (cluster.root / moved_filesystems.LIST).write_text(f"UUID=d /srv ext4 rw,errors=remount-ro,{option} 0 0\n")
     answers = {2: [f"/srv/root{line}" for line in served]}
-    monkeypatch.setattr(remote_commands, "ask_node", lambda number, _: answers[number])
+    monkeypatch.setattr(remote_commands, "ask_node", lambda number, _, timeout: answers[number])
     assert [line.split(": ")[1] for line in moved_filesystems.list_filesystem_problems(cluster, 2)] == problems
