@@ -10,7 +10,7 @@ MAGIC = b"\x7fELF"
 DT_NEEDED, DT_RPATH, DT_RUNPATH = 1, 15, 29
 
 
-def read_section(image: bytes, section: bytes, where: str) -> bytes | None:
+def read_elf_section(image: bytes, section: bytes, where: str) -> bytes | None:
     """Return the content of ``section``, None if ``image`` has none; Error naming ``where`` if it is no such ELF file."""
     if image[:4] != MAGIC:
         raise Error(f"{where}: not an ELF file")
@@ -37,8 +37,8 @@ def _slice(image: bytes, offset: int, length: int) -> bytes:
 
 
 def list_dynamic_strings(image: bytes, tag: int, where: str) -> list[str]:
-    """Return the values of ``tag`` in the dynamic section, none for a static program; Error as read_section()."""
-    entries, strings = (read_section(image, name, where) or b"" for name in (b".dynamic", b".dynstr"))
+    """Return the values of ``tag`` in the dynamic section, none for a static program; Error as read_elf_section()."""
+    entries, strings = (read_elf_section(image, name, where) or b"" for name in (b".dynamic", b".dynstr"))
     try:
         starts = [start for kind, start in struct.iter_unpack("<qQ", entries) if kind == tag]
         return [strings[start : strings.index(0, start)].decode() for start in starts]

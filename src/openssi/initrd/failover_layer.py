@@ -58,7 +58,7 @@ def _list_programs(root: Path, path: Path) -> Iterator[str]:
             yield from _find_files(root, pattern, f"{path}:{number}: {pattern}", "apt install openssi-failover")
 
 
-def _find_files(root: Path, pattern: str, where: str, hint: str | None) -> list[str]:
+def _find_files(root: Path, pattern: str, where: str, hint: str) -> list[str]:
     paths = [path for match in root.glob(pattern.strip("/")) for path in (match, *match.rglob("*")) if path.is_file()]
     if not paths:
         raise Error(f"{where}: not installed", hint=hint)

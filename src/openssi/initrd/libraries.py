@@ -30,7 +30,7 @@ def read_with_libraries(root: Path, names: Iterable[str], platform: Architecture
         image = contents[name] = _read_file(root, name)
         if not image.startswith(elf.MAGIC):
             continue
-        if linker := elf.read_section(image, b".interp", name):
+        if linker := elf.read_elf_section(image, b".interp", name):
             pending.append((os.fsdecode(linker.rstrip(b"\0")), standard))
         directories = [*_list_run_path(image, name), *inherited]
         for library in elf.list_dynamic_strings(image, elf.DT_NEEDED, name):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from openssi.core.compression import decompress_file
-from openssi.core.elf import read_section
+from openssi.core.elf import read_elf_section
 from openssi.core.errors import Error
 
 # Bytes; a real module is far smaller.
@@ -25,7 +25,7 @@ def parse_modinfo(image: bytes, where: str) -> dict[str, list[str]]:
 
     The section is a run of NUL-ended ``key=value`` strings (include/linux/module.h); ELF64 as in elf(5).
     """
-    section = read_section(image, b".modinfo", where)
+    section = read_elf_section(image, b".modinfo", where)
     if section is None:
         raise Error(f"{where}: no .modinfo section: not a kernel module")
     values: dict[str, list[str]] = {}

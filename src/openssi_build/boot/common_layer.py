@@ -80,7 +80,7 @@ def _build(project: Project, names: list[str], directory: Path) -> None:
 
 def _unpack(debs: Mapping[str, Path], tree: Path) -> dict[Path, str]:
     """Unpack ``debs`` into ``tree``; return the name of each file's package."""
-    owners = {}
+    owners: dict[Path, str] = {}
     for name, deb in debs.items():
         listing = run.output(["dpkg-deb", "--vextract", deb, tree], timeout=300)
         owners |= {tree / os.fsdecode(line): name for line in listing.splitlines()}

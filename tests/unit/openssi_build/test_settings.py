@@ -36,6 +36,7 @@ MISTAKES = [
     ("[repository]\ncompress = []", "repository: key 'compress': expected at least one"),
     ("[repository]\nvalid-for-days = -1", "repository: key 'valid-for-days': expected at least 0, got -1"),
     ("[repository]\nkeep = 0", "repository: key 'keep': expected at least 1, got 0"),
+    ('[repository]\nfailover-layer = "yes"', "repository: key 'failover-layer': expected true or false, got a string ('yes')"),
     ("[repository]\nsnapshots = 0", "repository: key 'snapshots': expected at least 1, got 0"),
     ("[repository]\nby-hash-generations = 2", "repository: key 'by-hash-generations': expected at least 3, got 2"),
     ('[repository]\npackages = ["*-dev"]', "repository: key 'packages': expected names of packages, or their beginning and '*'"),
