@@ -75,6 +75,24 @@ def test_a_library_that_the_linker_would_not_find_in_the_layer_is_named(data: Pa
         pack_program(data, "answer()", "-lanswer")
 
 
+def test_a_program_needs_no_sections_but_all_of_its_segments(data: Path) -> None:
+    pack_program(data, "answer()", "-lanswer", f"-Wl,-rpath,{data}/private")
+    program = data / "program"
+    image = bytearray(program.read_bytes())
+    image[40:48], image[58:64] = bytes(8), bytes(6)  # as sstrip leaves it
+    program.write_bytes(image)
+    _, own = codecs.read_segments(failover_layer.pack_layer(Path("/"), {}, data, [str(program)]), "layer")
+    assert any(entry.name.endswith("/libanswer.so") for entry in own.entries)
+    program.write_bytes(image[:2000])
+    with pytest.raises(Error, match="/program: broken ELF file"):
+        failover_layer.pack_layer(Path("/"), {}, data, [str(program)])
+
+
+def test_a_program_in_sbin_leaves_the_link_to_the_modprobe_of_the_boot_image(data: Path) -> None:
+    _, own = codecs.read_segments(failover_layer.pack_layer(Path("/"), {}, data, ["/sbin/ldconfig"]), "layer")
+    assert [entry.name for entry in own.entries] == ["bin", "bin/ldconfig"]
+
+
 def test_no_file_of_this_machine_gets_into_the_layer_of_another_tree(data: Path) -> None:
     (data / "usr/bin").mkdir(parents=True)
     (data / "usr/bin/true").symlink_to("/etc/passwd")
@@ -104,10 +122,11 @@ def test_the_layer_of_a_node_begins_with_the_published_one(project: Project, bui
         # Only the cache of the node's linker leads there.
         shutil.copy(node.tree / "usr/lib" / project.platform.triplet / "libz.so.1", node.tree / "usr/local/lib")
         node.session.run(["ldconfig"])
-        assert node.session.output(["python3", "-c", _PACK]).startswith(image.read_bytes())
+        is_equal = node.session.output(["python3", "-c", _PACK]).startswith(image.read_bytes())
+        assert is_equal, "other files, or the zstandard of requirements.lock has another libzstd than Debian"
 
         listed = {package["name"] for package in json.loads((tmp_path / manifest.SBOM).read_text())["packages"]}
         assert {"pacemaker", "pacemaker-common", "libc6", "zlib1g", "util-linux"} <= listed
-        assert not {"python3", "base-files"} & listed
+        assert not {"python3", "base-files", "netbase"} & listed
         assert f"removed  {image.name}" in netboot_images.update_netboot_images(project, signer, out=tmp_path).changed
         manifest.check_manifest(tmp_path, signer.public_keys())

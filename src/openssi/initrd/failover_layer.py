@@ -6,13 +6,14 @@ common to all clusters with the same packages; the second has what one cluster a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from openssi.core import elf, run
+from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
-from openssi.initrd import codecs, cpio
+from openssi.initrd import codecs, cpio, elf
 from openssi.initrd.libraries import read_with_libraries
 
 DATA = Path("usr/share/openssi/failover")
@@ -32,7 +33,9 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
         for program in programs
         for name in _find_files(root, program, program, run.missing_program(Path(program).name).hint)
     ]
-    own = {name: content for name, content in read_with_libraries(root, names, platform).items() if name not in common}
+    further = read_with_libraries(root, names, platform)
+    # In a boot image /sbin is a link to /bin. A directory would replace it, and the kernel would find no modprobe.
+    own = {re.sub("^/sbin/", "/bin/", name): content for name, content in further.items() if name not in common}
     return pack_files(common) + pack_files(own | {f"/{name}": text.encode() for name, text in texts.items()})
 
 

@@ -10,9 +10,9 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
-from openssi.core import elf
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture
+from openssi.initrd import elf
 
 
 def read_with_libraries(root: Path, names: Iterable[str], platform: Architecture) -> dict[str, bytes]:
@@ -30,10 +30,11 @@ def read_with_libraries(root: Path, names: Iterable[str], platform: Architecture
         image = contents[name] = _read_file(root, name)
         if not image.startswith(elf.MAGIC):
             continue
-        if linker := elf.read_elf_section(image, b".interp", name):
-            pending.append((os.fsdecode(linker.rstrip(b"\0")), standard))
-        directories = [*_list_run_path(image, name), *inherited]
-        for library in elf.list_dynamic_strings(image, elf.DT_NEEDED, name):
+        linkage = elf.parse_linkage(image, name)
+        if linkage.linker:
+            pending.append((linkage.linker, standard))
+        directories = [*_expand_run_path(linkage.run_path, name), *inherited]
+        for library in linkage.needed:
             if library != platform.linker:
                 pending.append((_find_library(root, library, directories, name), directories))
     return contents
@@ -46,11 +47,8 @@ def _read_file(root: Path, name: str) -> bytes:
     return path.read_bytes()
 
 
-def _list_run_path(image: bytes, name: str) -> list[str]:
-    values = elf.list_dynamic_strings(image, elf.DT_RUNPATH, name) or elf.list_dynamic_strings(
-        image, elf.DT_RPATH, name
-    )
-    text = ":".join(values).replace("${ORIGIN}", "$ORIGIN").replace("$ORIGIN", str(Path(name).parent))
+def _expand_run_path(run_path: str, name: str) -> list[str]:
+    text = run_path.replace("${ORIGIN}", "$ORIGIN").replace("$ORIGIN", str(Path(name).parent))
     return [directory for directory in text.split(":") if directory.startswith("/")]
 
 

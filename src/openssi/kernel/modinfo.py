@@ -5,10 +5,10 @@ Not by the program modinfo: a process takes 42 ms for e1000.ko.xz, this module 1
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 
 from openssi.core.compression import decompress_file
-from openssi.core.elf import read_elf_section
 from openssi.core.errors import Error
 
 # Bytes; a real module is far smaller.
@@ -25,12 +25,35 @@ def parse_modinfo(image: bytes, where: str) -> dict[str, list[str]]:
 
     The section is a run of NUL-ended ``key=value`` strings (include/linux/module.h); ELF64 as in elf(5).
     """
-    section = read_elf_section(image, b".modinfo", where)
-    if section is None:
-        raise Error(f"{where}: no .modinfo section: not a kernel module")
+    section = _section(image, b".modinfo", where)
     values: dict[str, list[str]] = {}
     for entry in section.split(b"\0"):
         key, equals, value = entry.partition(b"=")
         if equals:
             values.setdefault(key.decode("ascii", "replace"), []).append(value.decode("utf-8", "replace"))
     return values
+
+
+def _section(image: bytes, section: bytes, where: str) -> bytes:
+    if image[:4] != b"\x7fELF":
+        raise Error(f"{where}: not an ELF file")
+    if image[4:6] != b"\x02\x01":
+        raise Error(f"{where}: not a 64-bit little-endian ELF file")
+    try:
+        (table,) = struct.unpack_from("<Q", image, 40)
+        size, count, names = struct.unpack_from("<HHH", image, 58)
+        # Of each section header: the offsets of name and content, and the size.
+        headers = [struct.unpack_from("<I20xQQ", image, table + size * i) for i in range(count)]
+        strings = _slice(image, *headers[names][1:])
+        for name, offset, length in headers:
+            if strings[name : name + len(section) + 1] == section + b"\0":
+                return _slice(image, offset, length)
+    except (struct.error, IndexError, OverflowError):
+        raise Error(f"{where}: broken ELF section table") from None
+    raise Error(f"{where}: no {section.decode()} section: not a kernel module")
+
+
+def _slice(image: bytes, offset: int, length: int) -> bytes:
+    if offset + length > len(image):
+        raise IndexError
+    return image[offset : offset + length]
