@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import zstandard
 from debian.deb822 import Deb822
 
 from openssi.core import files, run
@@ -20,6 +21,7 @@ from openssi_build.packages import source_package
 from openssi_build.project import Project
 from openssi_build.upstream.debian_packages import DebianPackage
 
+_RECIPE = 1  # part of the key in the cache: raise it when _build() changes its result
 _ESSENTIAL = ("base-files", "util-linux")  # no package depends on them; the first has the links /lib and /lib64
 _IMAGE, _PACKAGES = "layer.img", "packages"  # in the cache
 
@@ -37,8 +39,8 @@ def build_common_layer(project: Project) -> CommonLayer:
     """Return the layer of the versions that the mirror has; no program of these packages is run."""
     source = project.apt()
     packages = source.show(source.resolve([*_ESSENTIAL, *_read_dependencies(project.root)]))
-    digests = " ".join(package.sha256 for package in packages.values())
-    key = source_package.hash_build_inputs(project.root, {}, digests, source_package.Surroundings())
+    inputs = repr([_RECIPE, zstandard.ZSTD_VERSION, *(package.sha256 for package in packages.values())])
+    key = source_package.hash_build_inputs(project.root, {}, inputs, source_package.Surroundings())
     directory = make_once_checked(
         project.cache / "failover" / key, partial(_build, project, list(packages)), project.say
     )
@@ -69,10 +71,12 @@ def _build(project: Project, names: list[str], directory: Path) -> None:
     debs = project.apt().download(names)
     # Closed to other users: the packages have setuid programs.
     with tempfile.TemporaryDirectory(dir=directory.parent) as closed:
-        tree = Path(closed).resolve() / "tree"
+        tree, ours = Path(closed).resolve() / "debian", Path(closed) / "openssi"
+        source_package.export_tree(project.root, ours, {}, 0)  # the files that our packages have, and no others
         owners = _unpack(debs, tree)
-        contents = failover_layer.read_common_files(tree, project.root / "failover", project.platform)
-        paths = {(tree / name.lstrip("/")).resolve() for name in contents}
+        contents = failover_layer.read_common_files(tree, ours / "failover", project.platform)
+        relative = (name.lstrip("/") for name in contents)
+        paths = {(tree / name).resolve() for name in relative if not (ours / "failover/layer" / name).exists()}
     directory.mkdir()
     files.write_file(directory / _IMAGE, failover_layer.pack_files(contents))
     files.write_file(directory / _PACKAGES, "\n".join(sorted({owners[path] for path in paths & owners.keys()})))

@@ -70,7 +70,7 @@ def update_netboot_images(
 ) -> NetbootResult:
     """Bring ``out`` (out/netboot) up to date: tree, media, page, SBOM, manifest and its signature; old files stay on error.
 
-    Unchanged files are not written. With a network and nodes the tree has their entries too.
+    Unchanged files are not written. With a network and nodes the tree has their entries too, and the HA layer is left out.
     """
     _check_kernels(project)
     out = out or project.out / "netboot"
@@ -90,7 +90,8 @@ def update_netboot_images(
         platform=project.platform,
     )
     parts = media.find_medium_parts(loader_tree.tree, project.platform)
-    layer = common_layer.build_common_layer(project) if project.settings.repository.failover_layer else None
+    has_layer = project.settings.repository.failover_layer and boot_network is None
+    layer = common_layer.build_common_layer(project) if has_layer else None
     layer_packages = {layer.name: layer.packages} if layer else {}
     with files.lock_file(out / ".lock"):
         changed = sync.sync_tftp_tree(out / TREE, plan).lines()

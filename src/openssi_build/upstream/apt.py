@@ -218,8 +218,9 @@ class Apt:
     def resolve(self, names: Sequence[str]) -> list[str]:
         """Return the sorted names of all packages that apt would install for ``names`` on an empty system, without recommended ones."""
         self.update()
-        argv = ["apt-get", "--simulate", "--no-install-recommends", "install", "--", *names]
-        return sorted(re.findall(r"^Inst (\S+)", output(argv, env=self._env, timeout=_TIMEOUT).decode(), re.MULTILINE))
+        argv = ["apt-get", "-qq", "--print-uris", "--no-install-recommends", "install", "--", *names]
+        listing = output(argv, env=self._env, timeout=_TIMEOUT).decode()  # 'URI' NAME_VERSION_ARCHITECTURE.deb …
+        return sorted(re.findall(r"^'.*' ([^_ ]+)_", listing, re.MULTILINE))
 
     def versions(self, name: str) -> list[DebianPackage]:
         """Return every version of ``name`` that the mirror has, newest first as apt lists them."""
