@@ -15,6 +15,7 @@ import pytest
 from support.publishing import SignedRepository
 from support.tools import needs
 
+from openssi.core import run
 from openssi.core.errors import Error
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
@@ -31,10 +32,10 @@ pytestmark = pytest.mark.integration
 TOP = "dists/trixie/main/netboot-amd64"
 
 
-@pytest.fixture
-def published(tmp_path: Path, project: Project) -> SignedRepository:
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory, project: Project) -> SignedRepository:
     needs("gpg", "gpgv")
-    made = SignedRepository(tmp_path)
+    made = SignedRepository(tmp_path_factory.mktemp("original"))
     made.settings = replace(project.settings.repository, packages=("*",))
     made.add("one", "1.0")
     made.add_images("v1")
@@ -43,6 +44,15 @@ def published(tmp_path: Path, project: Project) -> SignedRepository:
     snapshot = made.rollback(2)
     web_page.write_web_page(made.repo, snapshot, made.settings, made.signer)
     return made
+
+
+@pytest.fixture
+def published(original: SignedRepository, tmp_path: Path) -> SignedRepository:
+    """A copy to damage, with the same hard links."""
+    copy = SignedRepository(tmp_path, original.signer)
+    copy.settings = original.settings
+    run.run(["cp", "--archive", original.repo, copy.repo])
+    return copy
 
 
 def said(published: SignedRepository, project: Project) -> list[str]:
