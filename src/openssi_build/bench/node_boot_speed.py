@@ -12,6 +12,7 @@ from pathlib import Path
 
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi.core.qemu import find_accelerator
 from openssi_build.bench.boot_stages import compare_boots, time_boot
 from openssi_build.bench.measure import BenchRow, print_rows
 from openssi_build.cache import make_once
@@ -46,6 +47,9 @@ def _install_earlier(project: Project, disk: Path) -> None:
         tree = Path(name, "tree")
         run.run(["git", "clone", "--quiet", project.root, tree])
         run.run(["git", "checkout", "--quiet", _EARLIER], cwd=tree)
+        # It would take a KVM under which the firmware starts, but no kernel.
+        qemu = tree / "src/openssi/qemu.py"
+        qemu.write_text(qemu.read_text().replace("accel or accelerator()", f'accel or "{find_accelerator()}"'))
         _install_cluster(project, tree, disk, {"XDG_CACHE_HOME": f"{name}/cache", "PYTHONPATH": ""})
 
 
