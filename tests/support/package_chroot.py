@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from debian.deb822 import Deb822
-
+from openssi_build.packages.depends import list_debian_depends, read_depends
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 from openssi_build.upstream.chroot import Chroot
@@ -48,18 +46,9 @@ _SMALL = (
 _UNWANTED = ("openssi-doc", "openssi-etherboot", "openssi-witness")
 
 
-def dependencies(root: Path) -> list[str]:
-    """Return the packages of Debian's that ours need, the first of alternatives."""
-    names = {"python3"}
-    with (root / "debian/control").open() as stream:
-        for paragraph in Deb822.iter_paragraphs(stream):
-            names |= {re.split(r"[\s|(]", relation.strip())[0] for relation in paragraph.get("Depends", "").split(",")}
-    return sorted(name for name in names if name and not name.startswith(("openssi", "$")))
-
-
 def machine_base(root: Path, cache: Path) -> Path:
     """Return the tarball of a Debian that has all that our packages need."""
-    return make_chroot_base(cache, "trixie", [*dependencies(root), *_INSTALLED])
+    return make_chroot_base(cache, "trixie", [*list_debian_depends(root, read_depends(root)), *_INSTALLED])
 
 
 def small_base(cache: Path) -> Path:

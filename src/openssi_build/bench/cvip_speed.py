@@ -11,7 +11,8 @@ from pathlib import Path
 from openssi.core.qemu import Machine, find_accelerator
 from openssi_build.bench.measure import BenchRow
 from openssi_build.boot import qualified_kernels
-from openssi_build.lab import debian_machine, disk_image
+from openssi_build.lab import debian_machine
+from openssi_build.packages.depends import list_debian_depends
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
@@ -47,7 +48,7 @@ def measure_cvip(project: Project) -> list[BenchRow]:
     clock = ["-icount", "shift=0"] if find_accelerator() == "tcg" else []
     project.say("the CVIP: measuring in a virtual machine; without KVM this can take an hour")
     kernel = qualified_kernels.fetch_kernel(project)
-    packages = disk_image.debian_dependencies(project.root / "debian/control", ["openssi-cvip"])
+    packages = list_debian_depends(project.root, ["openssi-cvip"])
     with (
         Chroot(project.chroot_base(sorted({*packages, *_PACKAGES}))) as session,
         tempfile.TemporaryDirectory(prefix="openssi-bench-") as name,

@@ -14,10 +14,11 @@ from openssi.cluster import failover
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.bench.measure import BenchRow, print_rows
-from openssi_build.lab import disk_array, disk_image, mirrored_disks, small_members
+from openssi_build.lab import disk_array, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import SERVES, SmallMembers
+from openssi_build.packages.depends import list_debian_depends
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
@@ -54,8 +55,8 @@ PROFILES = (
 def bench_failover(project: Project) -> bool:
     """Measure each profile in three machines, print the table, and return whether all bars are met."""
     rows = []
-    packages = disk_image.debian_dependencies(project.root / "debian/control", ["openssi-failover"])
-    with Chroot(project.chroot_base([*sorted(packages), "busybox-static", "open-iscsi", "sg3-utils"])) as debian:
+    packages = list_debian_depends(project.root, ["openssi-failover"])
+    with Chroot(project.chroot_base([*packages, "busybox-static", "open-iscsi", "sg3-utils"])) as debian:
         for profile in PROFILES:
             with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name, ExitStack() as stack:
                 rows += _measure(project, debian, profile, Path(name), stack)

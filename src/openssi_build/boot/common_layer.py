@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,13 +10,13 @@ from functools import partial
 from pathlib import Path
 
 import zstandard
-from debian.deb822 import Deb822
 
 from openssi.core import files, run
 from openssi.core.digests import hash_file
 from openssi.initrd import failover_layer
 from openssi_build.cache import make_once_checked
 from openssi_build.packages import source_package
+from openssi_build.packages.depends import read_depends
 from openssi_build.project import Project
 from openssi_build.upstream.debian_packages import DebianPackage
 
@@ -38,7 +37,8 @@ class CommonLayer:
 def build_common_layer(project: Project) -> CommonLayer:
     """Return the layer of the versions that the mirror has; no program of these packages is run."""
     source = project.apt()
-    packages = source.show(source.resolve([*_ESSENTIAL, *_read_dependencies(project.root)]))
+    depends = read_depends(project.root)
+    packages = source.show(source.resolve([*_ESSENTIAL, *sorted(depends["openssi-failover"] - depends.keys())]))
     inputs = repr([_RECIPE, zstandard.ZSTD_VERSION, *(package.sha256 for package in packages.values())])
     key = source_package.hash_build_inputs(project.root, {}, inputs, source_package.Surroundings())
     directory = make_once_checked(
@@ -58,12 +58,6 @@ def place_common_layer(layer: CommonLayer | None, out: Path) -> list[str]:
             path.unlink()
             lines.append(f"removed  {path.name}")
     return lines
-
-
-def _read_dependencies(root: Path) -> list[str]:
-    stanzas = Deb822.iter_paragraphs((root / "debian/control").read_text())
-    depends = next(stanza["Depends"] for stanza in stanzas if stanza.get("Package") == "openssi-failover")
-    return re.findall(r"(?:^|,)\s*(?!openssi)([a-z0-9.+-]+)", depends)
 
 
 def _build(project: Project, names: list[str], directory: Path) -> None:

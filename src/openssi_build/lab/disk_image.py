@@ -5,12 +5,9 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
-
-from debian.deb822 import Deb822
 
 from openssi.core import run
 from openssi.core.boot_record import LINUX, pack_boot_record
@@ -18,6 +15,7 @@ from openssi.core.errors import Error
 from openssi.core.platforms import Architecture
 from openssi_build.cache import make_once
 from openssi_build.lab.machines import TCG_ARGUMENTS
+from openssi_build.packages.depends import list_debian_depends
 from openssi_build.project import Project
 from openssi_build.upstream.chroot_base import bootstrap_sources
 from openssi_build.upstream.mirror import Mirror
@@ -146,23 +144,9 @@ def make_disk(project: Project, *, log_to: Path, packages: Collection[str] = ("o
         raise Error(
             f"{project.platform.name}: the first machine of a trial cluster starts by BIOS, which it does not have"
         )
-    offers = debian_dependencies(project.root / "debian/control", packages)
-    machine = DiskDescription(project.suite, project.platform, project.mirror, tuple(sorted(offers)))
+    offers = list_debian_depends(project.root, packages)
+    machine = DiskDescription(project.suite, project.platform, project.mirror, tuple(offers))
     return make_once(project.cache / "lab" / machine.key / "disk.img", lambda image: _build(machine, image, log_to))
-
-
-def debian_dependencies(control: Path, packages: Collection[str]) -> set[str]:
-    """Return the packages of Debian that ``packages`` of the source package with the file ``control`` depend on, also by others of it."""
-    stanzas = [stanza for stanza in Deb822.iter_paragraphs(control.read_text()) if "Package" in stanza]
-    # PkgRelation of python-debian knows no ${variables}.
-    needs = {
-        stanza["Package"]: set(re.findall(r"(?:^|[,|])\s*([a-z0-9.+-]+)", stanza["Depends"])) for stanza in stanzas
-    }
-    names, pending = set[str](), set(packages)
-    while pending:
-        names |= pending
-        pending = {name for package in pending for name in needs.get(package, ())} - names
-    return names - needs.keys()
 
 
 def _build(machine: DiskDescription, image: Path, log_to: Path) -> None:

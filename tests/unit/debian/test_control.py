@@ -10,7 +10,7 @@ from pathlib import Path
 from debian.deb822 import Deb822, PkgRelation
 from support.sources import list_imports
 
-from openssi_build.lab import disk_image
+from openssi_build.packages.depends import list_debian_depends
 
 PYTHON_PACKAGES = {
     "ClusterShell": "python3-clustershell",
@@ -49,12 +49,10 @@ def relations(package: Deb822, *fields: str) -> set[str]:
 
 
 def test_a_trial_machine_is_offered_all_of_debian_that_the_cluster_needs(root: Path) -> None:
-    needed = disk_image.debian_dependencies(root / "debian/control", ["openssi"])
+    needed = set(list_debian_depends(root, ["openssi"]))
     assert {"busybox-static", "serf", "ipxe"} <= needed
     assert not [name for name in needed if "openssi" in name or "misc" in name]
-    assert (
-        "pacemaker" in disk_image.debian_dependencies(root / "debian/control", ["openssi", "openssi-failover"]) - needed
-    )
+    assert "pacemaker" in set(list_debian_depends(root, ["openssi", "openssi-failover"])) - needed
 
 
 def test_what_ships_on_nodes_declares_what_it_imports(root: Path) -> None:

@@ -1,0 +1,30 @@
+"""The Depends of the binary packages in debian/control."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from pathlib import Path
+
+from debian.deb822 import Deb822
+
+
+def read_depends(root: Path) -> dict[str, set[str]]:
+    """Return the names in Depends by package of the tree ``root``: the first of alternatives, as apt chooses, and no ${variables}."""
+    stanzas = Deb822.iter_paragraphs((root / "debian/control").read_text(encoding="utf-8"))
+    # PkgRelation of python-debian knows no ${variables}.
+    return {
+        stanza["Package"]: set(re.findall(r"(?:^|,)\s*([a-z0-9.+-]+)", stanza.get("Depends", "")))
+        for stanza in stanzas
+        if "Package" in stanza
+    }
+
+
+def list_debian_depends(root: Path, packages: Collection[str]) -> list[str]:
+    """Return the packages of Debian that ``packages`` of the tree ``root`` depend on, also through others of that tree, sorted."""
+    depends = read_depends(root)
+    names, pending = set[str](), set(packages)
+    while pending:
+        names |= pending
+        pending = {name for package in pending for name in depends.get(package, ())} - names
+    return sorted(names - depends.keys())
