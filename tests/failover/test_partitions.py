@@ -13,13 +13,14 @@ import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
-from support.member_consoles import find_server, switch_all_off
+from support.member_consoles import find_server, list_servers, switch_all_off
 from support.member_watch import Watch
 from support.tools import needs
 
+from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi_build.lab import disk_array, small_members
-from openssi_build.lab.machines import Lab
+from openssi_build.lab.machines import Lab, machine_mac
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
@@ -29,6 +30,7 @@ ROLES = ("server", "successor", "witness")
 PAIRS = list(itertools.combinations(ROLES, 2))
 SETTINGS = FailoverSettings(f"UUID={small_members.DISK}", (3,))
 MEETING_S = 20  # for an engine that has started to meet those that it reaches
+LEASE_S = 20  # with the default times
 
 
 def play_partition(watch: Watch, switch: FaultySwitch, pairs: list[tuple[str, str]]) -> None:
@@ -79,9 +81,32 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         watch.wait_for_all()
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
-        for pair in PAIRS:  # this fails when corosync takes longer than the lease: README.hardmounts, Limits
+        for pair in PAIRS:  # this fails when the member that returns unsettles corosync: README.hardmounts, Limits
             play_partition(watch, switch, [pair])
         lost = [machine for machine in watch.locks if not machine.running]
         watch.until(lambda: watch.list_former_holders() == lost, "the locks of the machines that were reset")
+        written = switch_all_off(lab)
+    lost_server.check_root(disk, written)
+
+
+def test_a_member_keeps_its_locks_when_only_the_server_cannot_reach_it(project: Project, tmp_path: Path) -> None:
+    """Corosync gives up neither of two members that are no neighbours in its ring, however long they are cut."""
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    nodes = [*small_members.NODES, Node(4, "10.10.0.4", machine_mac(4))]
+    base = package_chroot.machine_base(project.root, project.cache)
+    with chroot.Chroot(base) as debian, run_switch() as switch, Lab(tmp_path, tmp_path, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, tmp_path, nodes, pause_s=3)
+        settings = replace(SETTINGS, witnesses=(3, 4))
+        members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
+        watch = Watch(replace(members, netdev=switch.netdev))
+        watch.wait_for_all()
+        watch.hold_locks()
+        server = find_server(lab)
+        switch.cuts = [{server, server + 2}]
+        watch.until(lambda: list_servers(lab) == [3 - server], "the root on a node that all reach")
+        watch.wait_for_writers(4)
+        watch.pass_time(LEASE_S)
+        assert watch.resets == 0
+        switch.cuts = ()
         written = switch_all_off(lab)
     lost_server.check_root(disk, written)

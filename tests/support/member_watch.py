@@ -72,8 +72,9 @@ class Watch:
 
     def wait_for_all(self) -> None:
         """Wait until all members write and take part: one that has not joined the engine is on the root, too."""
-        self.wait_for_writers()
+        numbers = self.members.numbers
+        self.wait_for_writers(len(numbers))
         server = self.members.lab.machines[find_server(self.members.lab)]
-        count = ask_engine(server, "node1 node2 node3")
-        self.until(lambda: server.text.count(SETTLED) > count, "three members")
-        self.wait_for_writers()
+        count = ask_engine(server, " ".join(f"node{number}" for number in numbers))
+        self.until(lambda: server.text.count(SETTLED) > count, "all members")
+        self.wait_for_writers(len(numbers))
