@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -29,6 +30,7 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 ROLES = ("server", "successor", "witness")
 PAIRS = list(itertools.combinations(ROLES, 2))
 SETTINGS = FailoverSettings(f"UUID={small_members.DISK}", (3,))
+TRIED = re.compile("the engine runs|this node boots when it does")
 MEETING_S = 20  # for an engine that has started to meet those that it reaches
 LEASE_S = 20  # with the default times
 
@@ -44,10 +46,26 @@ def play_partition(watch: Watch, switch: FaultySwitch, pairs: list[tuple[str, st
     watch.until(lambda: watch.resets > before, f"a reset after {switch.cuts}")
     print(f"{pairs}: the first reset after {time.monotonic() - begin:.1f} s", flush=True)
     watch.wait_for_writers(2)
-    watch.until(lambda: all("the engine runs" in machine.text for machine in lab.machines.values()), "all engines")
+    watch.until(lambda: all(TRIED.search(machine.text) for machine in lab.machines.values()), "all engines")
     watch.pass_time(MEETING_S)
     watch.wait_for_writers(2)
     print(f"{pairs}: {watch.resets - before} resets, server {server}, then {find_server(lab)}", flush=True)
+    switch.cuts = ()
+    watch.wait_for_all()
+
+
+def start_while_cut(watch: Watch, switch: FaultySwitch, number: int, missed: int) -> None:
+    """Restart member ``number`` without a link to ``missed``: the others go on undisturbed, and it joins when the link is back."""
+    lab = watch.members.lab
+    expected = (watch.resets + 1, find_server(lab))
+    lab.machines[number].kill()
+    switch.cuts = [{number, missed}]
+    watch.until(lambda: bool(TRIED.search(lab.machines[number].text)), f"the start of node {number}")
+    watch.pass_time(3 * MEETING_S)
+    watch.wait_for_writers(2)
+    assert (watch.resets, find_server(lab)) == expected
+    assert f"node {missed} is a member, but does not answer" in lab.machines[number].text
+    assert "on the root" not in lab.machines[number].text
     switch.cuts = ()
     watch.wait_for_all()
 
@@ -81,10 +99,25 @@ def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, f
         watch.wait_for_all()
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
-        for pair in PAIRS:  # this fails when the member that returns unsettles corosync: README.hardmounts, Limits
+        for pair in PAIRS:
             play_partition(watch, switch, [pair])
         lost = [machine for machine in watch.locks if not machine.running]
         watch.until(lambda: watch.list_former_holders() == lost, "the locks of the machines that were reset")
+        written = switch_all_off(lab)
+    lost_server.check_root(disk, written)
+
+
+def test_a_member_that_starts_stays_out_while_it_misses_another(project: Project, tmp_path: Path) -> None:
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    base = package_chroot.machine_base(project.root, project.cache)
+    with chroot.Chroot(base) as debian, run_switch() as switch, Lab(tmp_path, tmp_path, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, tmp_path)
+        members = small_members.make_members(project, debian.path, SETTINGS, lab, {1: disk, 2: disk})
+        watch = Watch(replace(members, netdev=switch.netdev))
+        watch.wait_for_all()
+        server = find_server(lab)
+        start_while_cut(watch, switch, 3, missed=3 - server)
+        start_while_cut(watch, switch, 3 - server, missed=server)
         written = switch_all_off(lab)
     lost_server.check_root(disk, written)
 

@@ -102,24 +102,25 @@ def test_a_user_does_not_answer_for_the_agent_or_the_server_of_the_root(cache: P
     assert run_with_rules(cache, _IMPOSTOR) == ["silent", "silent", "reached"]
 
 
-# A user, an address outside of the interconnect, and root on a node send to corosync and DRBD; the first that arrives is printed.
+# A user, an address outside of the interconnect, and root on a node send to corosync, DRBD and the list of members; the first that arrives is printed.
 _SENDERS = """
 import contextlib, os, socket
 corosync, drbd = socket.socket(type=socket.SOCK_DGRAM), socket.create_server(("10.0.0.1", 7788))
 corosync.bind(("10.0.0.1", 5405))
-for server in corosync, drbd:
+members = socket.create_server(("10.0.0.1", 405))
+for server in corosync, drbd, members:
     for user, source in (65534, "10.0.0.3"), (0, "127.0.0.1"), (0, "10.0.0.2"):
         os.seteuid(user)
         with contextlib.suppress(OSError), socket.socket(type=server.type) as client:
             client.bind((source, 0))
             client.connect(server.getsockname())
             client.send(b"x")
-print(corosync.recvfrom(1)[1][0], drbd.accept()[1][0])
+print(corosync.recvfrom(1)[1][0], drbd.accept()[1][0], members.accept()[1][0])
 """
 
 
 def test_corosync_and_drbd_hear_root_on_the_interconnect_alone(cache: Path) -> None:
-    assert run_with_rules(cache, _SENDERS) == ["10.0.0.2"] * 2
+    assert run_with_rules(cache, _SENDERS) == ["10.0.0.2"] * 3
 
 
 def test_agents_find_each_other_again_after_a_restart_and_with_a_new_key(cache: Path, tmp_path: Path) -> None:

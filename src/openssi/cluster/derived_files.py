@@ -62,6 +62,7 @@ def port_rules(addresses: Sequence[str], service: str, interconnect: str) -> str
 
     On a node, only root reaches an agent and the servers of root and boot images: nfsd closes the oldest of too many connections.
     corosync and DRBD are guarded as the root's server is: a member that they do not hear from is reset.
+    Port 405, where a member names the others, is guarded as an agent is: each request starts processes in the HA layer.
     dnsmasq takes DHCP for any destination; a DHCP client that is not root, such as systemd-networkd, sends from port 68.
     No user answers for the two servers whose clients cannot check them. skuid matches no socket of the kernel.
     The kernel itself takes packets for the service address from every card.
@@ -78,7 +79,7 @@ table inet openssi {{
         ip daddr {service} tcp dport 2049 meta skuid != 0 reject with tcp reset
         ip daddr {interconnect} tcp dport {HTTP_PORT} meta skuid != 0 reject with tcp reset
         ip daddr {interconnect} udp dport 5405 meta skuid != 0 reject
-        ip daddr {interconnect} tcp dport 7788 meta skuid != 0 reject with tcp reset
+        ip daddr {interconnect} tcp dport {{ 405, 7788 }} meta skuid != 0 reject with tcp reset
         udp dport 67 udp sport >= 1024 meta skuid != 0 reject
         ip daddr {interconnect} udp dport 69 meta skuid != 0 reject
         ip6 daddr {{ fd00::/8, fe80::/10 }} udp dport 69 meta skuid != 0 reject
@@ -88,6 +89,7 @@ table inet openssi {{
     chain input {{
         type filter hook input priority filter;
         meta l4proto {{ tcp, udp }} th dport 7946 ip saddr != {{ {", ".join(addresses)} }} reject
+        ip daddr {interconnect} tcp dport 405 ip saddr != {{ {", ".join(addresses)} }} reject with tcp reset
         iifname != lo ip daddr {service} tcp dport 2049 ip saddr != {interconnect} reject with tcp reset
         ip daddr {interconnect} udp dport 5405 ip saddr != {interconnect} reject
         ip daddr {interconnect} tcp dport 7788 ip saddr != {interconnect} reject with tcp reset
