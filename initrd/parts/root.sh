@@ -32,6 +32,11 @@ be_patient() {
     mkdir -p /run/systemd/system.conf.d
     printf '[Manager]\nDefaultDeviceTimeoutSec=10min\nDefaultTimeoutStartSec=10min\n' \
         >/run/systemd/system.conf.d/openssi.conf
+    # These have a limit of their own, and the boot would go on without them.
+    for unit in binfmt journal-flush modules-load sysctl; do
+        mkdir -p "/run/systemd/system/systemd-$unit.service.d"
+        printf '[Service]\nTimeoutStartSec=10min\n' >"/run/systemd/system/systemd-$unit.service.d/openssi-timeout.conf"
+    done
 }
 
 # systemd's generators read /etc, which is the init node's, and run before anything of the root could stop them.

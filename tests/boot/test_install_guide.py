@@ -298,6 +298,7 @@ def test_both_nodes_see_the_same_cluster_and_the_same_files(walk: Tour) -> None:
     assert "beta" in walk.lines("cat /etc/nodename", on=2)
     assert walk.failed_units(on=2) == 0
     assert "10min" in walk.lines("systemctl show --property DefaultDeviceTimeoutUSec --value | cat", on=2)
+    assert "10min" in walk.lines("systemctl show --property TimeoutStartUSec --value systemd-sysctl | cat", on=2)
 
 
 def test_clocks_agree_and_status_has_nothing_to_complain_of(walk: Tour) -> None:

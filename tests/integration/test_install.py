@@ -11,6 +11,8 @@ from support import package_chroot, started_units
 from support.package_chroot import ANSWERS, CARD, PackageChroot
 from support.tools import ROOT
 
+from openssi.core import run
+
 pytestmark = pytest.mark.integration
 
 CARDS = "ip link add eth1 type veth peer name eth2; ip address add 10.0.0.1/24 dev eth1; ip link set eth1 up"
@@ -55,6 +57,19 @@ def test_for_everything_that_systemd_starts_by_itself_it_is_written_down_on_whic
     policy = (ROOT / "node/usr/lib/openssi/services").read_text()
     for name in started_units.list_wanted(machine.tree, started_units.UNSTARTED_TARGETS):
         assert written[name] == ("every node" if re.search(rf"(?m)^{name} +every", policy) else "the init node")
+
+
+def test_a_node_on_a_slow_root_gives_up_no_unit_within_ten_minutes(machine: PackageChroot, tmp_path: Path) -> None:
+    part = (ROOT / "initrd/parts/root.sh").read_text().replace("/run/", f"{tmp_path}/")
+    run.run(["sh", "-c", f"{part}\nbe_patient"], timeout=60)
+    patient = {file.parent.stem for file in tmp_path.glob("systemd/system/*.d/*.conf")}
+    on_nodes = {name for name, whom in started_units.documented().items() if whom == "every node"}
+    hasty = {
+        unit.name
+        for unit in machine.tree.glob("usr/lib/systemd/system/*.service")
+        if unit.name in on_nodes and re.search(r"(?m)^Timeout(Start)?Sec=(?!infinity|10min)", unit.read_text())
+    }
+    assert patient == hasty
 
 
 def test_a_confined_program_may_open_its_files_by_context_dependent_links(machine: PackageChroot) -> None:
