@@ -102,14 +102,15 @@ def test_a_user_does_not_answer_for_the_agent_or_the_server_of_the_root(cache: P
     assert run_with_rules(cache, _IMPOSTOR) == ["silent", "silent", "reached"]
 
 
-# A user, an address outside of the interconnect, and root on a node send to corosync, DRBD and the list of members; the first that arrives is printed.
+# A user, a stranger, and root on a node send to corosync, DRBD and the list of members; the first that arrives is printed.
+# For that list, a machine on the interconnect that is no node is a stranger, too.
 _SENDERS = """
 import contextlib, os, socket
 corosync, drbd = socket.socket(type=socket.SOCK_DGRAM), socket.create_server(("10.0.0.1", 7788))
 corosync.bind(("10.0.0.1", 5405))
 members = socket.create_server(("10.0.0.1", 405))
-for server in corosync, drbd, members:
-    for user, source in (65534, "10.0.0.3"), (0, "127.0.0.1"), (0, "10.0.0.2"):
+for server, stranger in (corosync, "127.0.0.1"), (drbd, "127.0.0.1"), (members, "10.0.0.9"):
+    for user, source in (65534, "10.0.0.1"), (0, stranger), (0, "10.0.0.2"):
         os.seteuid(user)
         with contextlib.suppress(OSError), socket.socket(type=server.type) as client:
             client.bind((source, 0))

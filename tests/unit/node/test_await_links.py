@@ -12,7 +12,6 @@ from openssi.core import run
 # In round R, node N answers ARP if there is the file R-N, which has its list of members.
 _NETWORK = """
 round=0
-ip() { echo '2: eth0 inet'; }
 arping() { [ -e "$round-${7##*.}" ]; }
 timeout() { address=${6%:*}; cat "$round-${address##*.}"; }
 sleep() { round=$((round + 1)); }
@@ -42,5 +41,13 @@ def test_a_member_waits_only_for_one_that_another_has(
             (tmp_path / f"{index}-{number}").write_text(text)
     script = (ROOT / "failover/layer/lib/failover/await-links").read_text()
     script = script.replace(" >/dev/kmsg", "").replace("/etc/", "./")
-    *said, last = run.output(["sh", "-c", _NETWORK + script, "await-links", "1"], cwd=tmp_path).decode().splitlines()
+    argv = ["sh", "-c", _NETWORK + script, "await-links", "1", "eth0"]
+    *said, last = run.output(argv, cwd=tmp_path).decode().splitlines()
     assert ([line.split()[2] for line in said], int(last)) == (missed, pauses)
+
+
+@pytest.mark.parametrize(("quorum", "answer"), [("true", "node2 joined\n"), ("false", "")])
+def test_only_the_majority_names_its_members(quorum: str, answer: str) -> None:
+    script = (ROOT / "failover/layer/lib/failover/www/cgi-bin/joined").read_text()
+    script = script.replace("corosync-quorumtool", quorum).replace("/lib/failover/list-joined", "echo node2 joined")
+    assert run.output(["sh", "-c", f"{script}\ntrue"]).decode().partition("\r\n\r\n")[2] == answer
