@@ -5,7 +5,8 @@ from __future__ import annotations
 import itertools
 import re
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -29,7 +30,6 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 
 ROLES = ("server", "successor", "witness")
 PAIRS = list(itertools.combinations(ROLES, 2))
-SETTINGS = FailoverSettings(f"UUID={small_members.DISK}", (3,))
 TRIED = re.compile("the engine runs|this node boots when it does")
 MEETING_S = 20  # for an engine that has started to meet those that it reaches
 LEASE_S = 20  # with the default times
@@ -80,59 +80,62 @@ def start_boards(debian: chroot.Chroot, lab: Lab, stack: ExitStack) -> str:
     return "".join(lines)
 
 
-@pytest.mark.parametrize("fence", ["watchdog", "board", "disk"])
-def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, fence: str) -> None:
+@contextmanager
+def run_members(
+    project: Project, directory: Path, roles: str, fence: str = "watchdog", *, patient: bool = False
+) -> Iterator[tuple[Watch, FaultySwitch]]:
+    """Yield members that all write, one for each of ``roles``: s can serve the root, w is a witness. The root is checked at the end.
+
+    If ``patient``, the engine's times are long: a fourth emulated machine that boots can starve the others.
+    """
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    nodes = [Node(n, f"10.10.0.{n}", machine_mac(n), initnode=role == "s") for n, role in enumerate(roles, start=1)]
+    witnesses = tuple(node.number for node in nodes if not node.initnode)
+    settings = FailoverSettings(f"UUID={small_members.DISK}", witnesses, reserve_disk=fence == "disk")
+    if patient:
+        settings = replace(settings, token_ms=5000, watchdog_s=15)
     with ExitStack() as stack:
         debian = stack.enter_context(chroot.Chroot(package_chroot.machine_base(project.root, project.cache)))
         switch = stack.enter_context(run_switch())
-        lab = stack.enter_context(Lab(tmp_path, tmp_path, nice=-10))
+        lab = stack.enter_context(Lab(directory, directory, nice=-10))
         boards = start_boards(debian, lab, stack) if fence == "board" else ""
-        disk = small_members.make_root(project, debian.path, tmp_path)
-        settings = replace(SETTINGS, reserve_disk=fence == "disk")
-        drivers = disk_array.prepare_login(tmp_path / "root") if settings.reserve_disk else ()
-        members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}, drivers, boards)
+        disk = small_members.make_root(project, debian.path, directory, nodes, pause_s=3 if len(nodes) > 3 else 1)
+        disks = {node.number: disk for node in nodes if node.initnode}
+        drivers = disk_array.prepare_login(directory / "root") if settings.reserve_disk else ()
+        members = small_members.make_members(project, debian.path, settings, lab, disks, drivers, boards)
         members = replace(members, netdev=switch.netdev)
         if settings.reserve_disk:
             members = stack.enter_context(disk_array.run_disk_array(members))
         watch = Watch(members)
         watch.wait_for_all()
+        yield watch, switch
+        switch.cuts = ()
+        written = switch_all_off(lab)
+    lost_server.check_root(disk, written)
+
+
+@pytest.mark.parametrize("fence", ["watchdog", "board", "disk"])
+def test_two_members_go_on_in_each_partition(project: Project, tmp_path: Path, fence: str) -> None:
+    with run_members(project, tmp_path, "ssw", fence) as (watch, switch):
         for role in ROLES:
             play_partition(watch, switch, [pair for pair in PAIRS if role in pair])
         for pair in PAIRS:
             play_partition(watch, switch, [pair])
         lost = [machine for machine in watch.locks if not machine.running]
         watch.until(lambda: watch.list_former_holders() == lost, "the locks of the machines that were reset")
-        written = switch_all_off(lab)
-    lost_server.check_root(disk, written)
 
 
 def test_a_member_that_starts_stays_out_while_it_misses_another(project: Project, tmp_path: Path) -> None:
-    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    base = package_chroot.machine_base(project.root, project.cache)
-    with chroot.Chroot(base) as debian, run_switch() as switch, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        disk = small_members.make_root(project, debian.path, tmp_path)
-        members = small_members.make_members(project, debian.path, SETTINGS, lab, {1: disk, 2: disk})
-        watch = Watch(replace(members, netdev=switch.netdev))
-        watch.wait_for_all()
-        server = find_server(lab)
+    with run_members(project, tmp_path, "ssw") as (watch, switch):
+        server = find_server(watch.members.lab)
         start_while_cut(watch, switch, 3, missed=3 - server)
         start_while_cut(watch, switch, 3 - server, missed=server)
-        written = switch_all_off(lab)
-    lost_server.check_root(disk, written)
 
 
 def test_a_member_keeps_its_locks_when_only_the_server_cannot_reach_it(project: Project, tmp_path: Path) -> None:
     """Corosync gives up neither of two members that are no neighbours in its ring, however long they are cut."""
-    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    nodes = [*small_members.NODES, Node(4, "10.10.0.4", machine_mac(4))]
-    base = package_chroot.machine_base(project.root, project.cache)
-    with chroot.Chroot(base) as debian, run_switch() as switch, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        disk = small_members.make_root(project, debian.path, tmp_path, nodes, pause_s=3)
-        settings = replace(SETTINGS, witnesses=(3, 4))
-        members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
-        watch = Watch(replace(members, netdev=switch.netdev))
-        watch.wait_for_all()
+    with run_members(project, tmp_path, "ssww") as (watch, switch):
+        lab = watch.members.lab
         watch.hold_locks()
         server = find_server(lab)
         switch.cuts = [{server, server + 2}]
@@ -140,6 +143,20 @@ def test_a_member_keeps_its_locks_when_only_the_server_cannot_reach_it(project: 
         watch.wait_for_writers(4)
         watch.pass_time(LEASE_S)
         assert watch.resets == 0
+
+
+def test_one_of_two_servers_is_fenced_when_corosync_keeps_both_without_a_link(project: Project, tmp_path: Path) -> None:
+    with run_members(project, tmp_path, "swsw", patient=True) as (watch, switch):
+        lab = watch.members.lab
+        watch.hold_locks()
+        begin = time.monotonic()
+        switch.cuts = [{1, 3}]
+        watch.until(lambda: watch.resets > 0, "a fence")
+        watch.wait_for_writers(3)
+        print(f"three members write again after {time.monotonic() - begin:.1f} s", flush=True)
+        watch.until(lambda: all(TRIED.search(machine.text) for machine in lab.machines.values()), "its restart")
+        watch.pass_time(MEETING_S)
+        watch.wait_for_writers(3)
         switch.cuts = ()
-        written = switch_all_off(lab)
-    lost_server.check_root(disk, written)
+        watch.wait_for_all()
+        assert watch.resets == 1
