@@ -37,6 +37,7 @@ def test_who_is_fenced(roles: str, own: int, missed: list[int], fenced: bool, tm
         (tmp_path / name).write_text("".join(f"{line}\n" for line in lines))
     script = (ROOT / "failover/layer/lib/failover/guard-leases").read_text().partition("\nnoted=")[0]
     script = script.replace("/etc/", "./").replace("/lib/failover/list-joined", "cat joined")
-    script = script.replace("corosync-cfgtool -s", "cat links").replace("hostname", f"echo node{own}")
-    said = run.output(["sh", "-c", f"{script}\n! is_in_the_way {missed[0]} || echo fenced"], cwd=tmp_path)
+    script = script.replace("corosync-cfgtool -s", "cat links")
+    script += f"\n! is_in_the_way {missed[0]} || echo fenced"
+    said = run.output(["sh", "-c", script, "guard-leases", str(own)], cwd=tmp_path)
     assert bool(said) == fenced
