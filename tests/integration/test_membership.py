@@ -109,8 +109,9 @@ import contextlib, os, socket
 corosync, drbd = socket.socket(type=socket.SOCK_DGRAM), socket.create_server(("10.0.0.1", 7788))
 corosync.bind(("10.0.0.1", 5405))
 members = socket.create_server(("10.0.0.1", 405))
-for server, stranger in (corosync, "127.0.0.1"), (drbd, "127.0.0.1"), (members, "10.0.0.9"):
-    for user, source in (65534, "10.0.0.1"), (0, stranger), (0, "10.0.0.2"):
+strangers = [(65534, "10.0.0.1"), (0, "127.0.0.1")]
+for server, further in (corosync, []), (drbd, []), (members, [(0, "10.0.0.9")]):
+    for user, source in *strangers, *further, (0, "10.0.0.2"):
         os.seteuid(user)
         with contextlib.suppress(OSError), socket.socket(type=server.type) as client:
             client.bind((source, 0))
