@@ -14,11 +14,10 @@ from support.tools import needs
 from support.waiting import PATIENCE_S
 
 from openssi.cluster import configuration, engine_members, failover_settings
-from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, FailoverSettings
 from openssi.core import files, run
 from openssi_build.lab import small_members
-from openssi_build.lab.machines import Lab, machine_mac
+from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import DISK, SERVES, SmallMembers
 from openssi_build.project import Project
@@ -26,7 +25,7 @@ from openssi_build.upstream.chroot import Chroot
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 
-NODES = [Node(number, f"10.10.0.{number}", machine_mac(number), initnode=number < 3) for number in (1, 2, 3, 4)]
+NODES = small_members.list_nodes("ssww")
 # the nodes that reach the disk, and the witnesses
 STAGES = (((1, 2), (3,)), ((1, 2, 4), ()), ((1, 2), (3,)))
 Stage = tuple[SmallMembers, dict[str, str]]

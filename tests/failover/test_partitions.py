@@ -19,10 +19,9 @@ from support.member_consoles import find_server, list_servers, switch_all_off
 from support.member_watch import Watch
 from support.tools import needs
 
-from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi_build.lab import disk_array, small_members
-from openssi_build.lab.machines import Lab, machine_mac
+from openssi_build.lab.machines import Lab
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
@@ -84,12 +83,12 @@ def start_boards(debian: chroot.Chroot, lab: Lab, stack: ExitStack) -> str:
 def run_members(
     project: Project, directory: Path, roles: str, fence: str = "watchdog", *, patient: bool = False
 ) -> Iterator[tuple[Watch, FaultySwitch]]:
-    """Yield members that all write, one for each of ``roles``: s can serve the root, w is a witness. The root is checked at the end.
+    """Yield members that all write, with the ``roles`` of list_nodes(). The root is checked at the end.
 
     If ``patient``, the engine's times are long: a fourth emulated machine that boots can starve the others.
     """
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    nodes = [Node(n, f"10.10.0.{n}", machine_mac(n), initnode=role == "s") for n, role in enumerate(roles, start=1)]
+    nodes = small_members.list_nodes(roles)
     witnesses = tuple(node.number for node in nodes if not node.initnode)
     settings = FailoverSettings(f"UUID={small_members.DISK}", witnesses, reserve_disk=fence == "disk")
     if patient:

@@ -31,7 +31,6 @@ DISK = "0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"  # the root's filesystem
 FURTHER = "UUID=5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"  # one that moves with the root
 MIB = 2**20
 SIZE_MIB = 64  # of that
-NODES = [Node(number, f"10.10.0.{number}", machine_mac(number), initnode=number < 3) for number in (1, 2, 3)]
 # The second card leads to the host; it is there before the engine starts.
 _CARD = "ip address add 10.0.2.15/24 dev eth1\nip link set eth1 up\n"
 SERVES = "failover: the root is served from this node"
@@ -76,6 +75,14 @@ while :; do
     sleep $(cat /pause)
 done
 """
+
+
+def list_nodes(roles: str) -> list[Node]:
+    """Return a node for each letter of ``roles``, from node 1 on: s can serve the root, w is a witness."""
+    return [Node(n, f"10.10.0.{n}", machine_mac(n), initnode=role == "s") for n, role in enumerate(roles, start=1)]
+
+
+NODES = list_nodes("ssw")
 
 
 def make_root(
