@@ -15,7 +15,7 @@ import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
-from support.member_consoles import find_server, list_servers, switch_all_off
+from support.member_consoles import find_server, list_servers, switch_all_off, type_in_layer
 from support.member_watch import Watch
 from support.tools import needs
 
@@ -110,6 +110,8 @@ def run_members(
         yield watch, switch
         switch.cuts = ()
         written = switch_all_off(lab)
+        reset = [machine.log for machine in lab.machines.values() if "reboot: Power down" not in machine.text]
+        assert not reset, "reset while the cluster went down"
     lost_server.check_root(disk, written)
 
 
@@ -140,18 +142,28 @@ def test_a_member_keeps_its_locks_when_only_the_server_cannot_reach_it(project: 
         switch.cuts = [{server, server + 2}]
         watch.until(lambda: list_servers(lab) == [3 - server], "the root on a node that all reach")
         watch.wait_for_writers(4)
+        assert lab.machines[server].text.count("the root waits") == 1, "a server was started in vain"
         watch.pass_time(LEASE_S)
         assert watch.resets == 0
 
 
-def test_one_of_two_servers_is_fenced_when_corosync_keeps_both_without_a_link(project: Project, tmp_path: Path) -> None:
+@pytest.mark.parametrize("standby", [False, True], ids=["both-can-serve", "the-lower-is-on-standby"])
+def test_one_of_two_servers_is_fenced_when_corosync_keeps_both_without_a_link(
+    project: Project, tmp_path: Path, standby: bool
+) -> None:
     with run_members(project, tmp_path, "swsw", patient=True) as (watch, switch):
         lab = watch.members.lab
+        if standby:
+            type_in_layer(lab.machines[1], "crm_attribute --node node1 --name standby --update on --lifetime reboot")
+            watch.until(lambda: list_servers(lab) == [3], "the root on node 3")
+            watch.wait_for_writers(4)
         watch.hold_locks()
         begin = time.monotonic()
         switch.cuts = [{1, 3}]
         watch.until(lambda: watch.resets > 0, "a fence")
         watch.wait_for_writers(3)
+        assert find_server(lab) == (3 if standby else 1)
+        assert lab.machines[find_server(lab)].text.count("the root waits") == 1, "a server was started in vain"
         print(f"three members write again after {time.monotonic() - begin:.1f} s", flush=True)
         watch.until(lambda: all(TRIED.search(machine.text) for machine in lab.machines.values()), "its restart")
         watch.pass_time(MEETING_S)

@@ -16,7 +16,8 @@ from openssi.core import run
     [
         pytest.param("swsw", 1, [3], True, id="the other server"),
         pytest.param("wswsw-", 2, [4], True, id="four of six remain"),
-        pytest.param("swsw", 3, [1], False, id="the higher number"),
+        pytest.param("swsw", 3, [1], True, id="the higher number"),
+        pytest.param("ssww", 2, [1], False, id="the higher of neighbours"),
         pytest.param("ssww", 1, [2], False, id="neighbours"),
         pytest.param("swws", 1, [4], False, id="neighbours around the ring"),
         pytest.param("s-sww", 1, [3], False, id="neighbours since one has left"),
@@ -29,7 +30,7 @@ from openssi.core import run
 def test_who_is_fenced(roles: str, own: int, missed: list[int], fenced: bool, tmp_path: Path) -> None:
     members = dict(enumerate(roles, start=1))
     for name, lines in {
-        "failover.conf": [],
+        "failover.conf": ["patience=11"],
         "failover.members": [f"{n} 10.0.0.{n} {int(role == 's')}" for n, role in members.items()],
         "joined": [f"node{n} {'left' if role == '-' else 'joined'}" for n, role in members.items()],
         "links": [f"nodeid: {n}: disconnected" for n, role in members.items() if role == "-" or n in missed],
@@ -38,6 +39,8 @@ def test_who_is_fenced(roles: str, own: int, missed: list[int], fenced: bool, tm
     script = (ROOT / "failover/layer/lib/failover/guard-leases").read_text().partition("\nnoted=")[0]
     script = script.replace("/etc/", "./").replace("/lib/failover/list-joined", "cat joined")
     script = script.replace("corosync-cfgtool -s", "cat links")
-    script += f"\n! is_in_the_way {missed[0]} || echo fenced"
+    script += f"\nfor seconds in 60 120; do ! is_in_the_way {missed[0]} $seconds || echo $seconds; done"
     said = run.output(["sh", "-c", script, "guard-leases", str(own)], cwd=tmp_path)
-    assert bool(said) == fenced
+    # The higher number leaves the lower one time to do it.
+    expected = [60, 120] if own < missed[0] else [120]
+    assert list(map(int, said.split())) == (expected if fenced else [])
