@@ -117,7 +117,7 @@ hand_over() {
 # The HA layer stays in this initramfs, and so do the kernel's threads and the programs that the kernel starts: a mount
 # namespace of its own (and with it a root of its own) takes process 1 alone to the shared root, which may be dead at times. A node that
 # serves the root has its disk mounted already: a second mount in there would keep the filesystem alive when another node takes it.
-# /dev/shm has the engine's buffers, and users would fill it: systemd mounts another.
+# /dev/shm has the engine's buffers, and users would fill it: systemd mounts another. /run/systemd/journal has the layer's own log.
 leave_to_failover() {
     own=$(readlink /proc/self/ns/mnt)
     {
@@ -125,7 +125,7 @@ leave_to_failover() {
         umount -l /root
     } &
     # shellcheck disable=SC2016 # for the other shell
-    exec unshare -m sh -c 'umount -l /srv/root /dev/shm 2>/dev/null
+    exec unshare -m sh -c 'umount -l /srv/root /dev/shm /run/systemd/journal 2>/dev/null
         for directory in proc sys dev run; do mount --move "/$directory" "/root/$directory"; done
         cd /root && mount --move . / && exec chroot . "$0"' "${init:-/sbin/init}"
 }

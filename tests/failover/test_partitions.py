@@ -110,8 +110,6 @@ def run_members(
         yield watch, switch
         switch.cuts = ()
         written = switch_all_off(lab)
-        reset = [machine.log for machine in lab.machines.values() if "reboot: Power down" not in machine.text]
-        assert not reset, "reset while the cluster went down"
     lost_server.check_root(disk, written)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab.small_members import SERVES, SmallMembers
+from support.member_consoles import is_alive, switch_all_off
 from support.waiting import PATIENCE_S, eventually
 
 
@@ -53,6 +54,8 @@ def lose_the_server(
     assert other.wait(r"/proc/1/mounts: (\d)", PATIENCE_S)[1] == "1"
     other.send("grep -qE @(cib_rw|cpg) /proc/net/unix\n")  # abstract sockets, which each user reaches
     assert other.wait(r"/proc/net/unix: (\d)", PATIENCE_S)[1] == "1"
+    other.send("grep -q /run/systemd/journal /proc/1/mounts\n")  # the layer's log, in the place of journald's
+    assert other.wait(r"journal /proc/1/mounts: (\d)", PATIENCE_S)[1] == "1"
     assert not re.search(r"this node cannot mount [^/]", other.text)
 
     # It comes back as an ordinary node, and finds what the others have written.
@@ -65,10 +68,8 @@ def lose_the_server(
 
     # The whole cluster goes off: no watchdog ends a node that has lost the others, and the root is unmounted.
     _start_impostors(other)
-    other.send("off\n")
-    for machine in {back, other, last}:
-        machine.wait_end(PATIENCE_S)
-        assert "reboot: Power down" in machine.text, machine.log
+    assert all(map(is_alive, (back, other, last)))
+    switch_all_off(members.lab)
     assert other.text.count("failover: this node has left the root") == 2
     return 3 - serving, written
 

@@ -74,9 +74,12 @@ def ask_engine(machine: Machine, online: str) -> int:
 
 def switch_all_off(lab: Lab) -> set[str]:
     """Take the cluster down in order, and return the files that its machines have ever reported as written."""
+    alive = [machine for machine in lab.machines.values() if is_alive(machine)]
     lab.machines[find_server(lab)].send("off\n")
     for machine in lab.machines.values():
         machine.wait_end(PATIENCE_S)
+    reset = [machine.log for machine in alive if "reboot: Power down" not in machine.text]
+    assert not reset, "reset while the cluster went down"
     logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
     assert "THE LOCK WAS GIVEN TWICE" not in logs
     return set(re.findall(r"WRITTEN (\d-\d+)\.", logs))

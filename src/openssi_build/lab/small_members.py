@@ -42,6 +42,13 @@ export PATH=/bin
 number=$(cat /run/ssi/nodenum)
 rm -rf /off # of the time before
 mkdir -p $(awk '$1 == "d" { print $2 }' /tmpfiles.conf) # as on an installed node, whose /run is the layer's, too
+# The system's log takes no more messages, as when journald waits for the root.
+mkdir -p /run/systemd/journal
+ln -sf /run/systemd/journal/dev-log /dev/log
+syslogd -n -O /dev/null &
+until [ -S /dev/log ]; do sleep 1; done
+kill -STOP $!
+yes | logger &
 echo "<5>node $number: on the root" >/dev/kmsg
 while read -r line; do
     case $line in
