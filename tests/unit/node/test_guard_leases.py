@@ -39,7 +39,7 @@ def test_who_is_fenced(roles: str, own: int, missed: list[int], fenced: bool, tm
     script = (ROOT / "failover/layer/lib/failover/guard-leases").read_text().partition("\nnoted=")[0]
     script = script.replace("/etc/", "./").replace("/lib/failover/list-joined", "cat joined")
     script = script.replace("corosync-cfgtool -s", "cat links")
-    script += f"\nfor seconds in 60 120; do ! is_in_the_way {missed[0]} $seconds || echo $seconds; done"
+    script += f"\nask_corosync\nfor seconds in 60 120; do ! is_in_the_way {missed[0]} $seconds || echo $seconds; done"
     said = run.output(["sh", "-c", script, "guard-leases", str(own)], cwd=tmp_path)
     # The higher number leaves the lower one time to do it.
     expected = [60, 120] if own < missed[0] else [120]
