@@ -90,6 +90,16 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
         )
 
 
+def list_shared_swap(root: Path) -> Iterator[str]:
+    """Yield a line for each swap file in /etc/fstab that a node would reach by NFS with root failover."""
+    entries = fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace"))
+    for swap in entries:
+        if swap.kind == "swap" and swap.device.startswith("/") and not swap.device.startswith("/dev/"):
+            above = [entry for entry in entries if Path(swap.device).is_relative_to(entry.point)]
+            if all(entry.point == "/" or entry.moves for entry in above):
+                yield f"/etc/fstab: {swap.device}: a node that swaps on the root can hang: use ssi-swap instead"
+
+
 def list_lost_services(root: Path) -> Iterator[str]:
     """Yield a line for each firewall, network service and unit of the administrator that starts at boot, but not with root failover."""
     rules = services.load_services(root)

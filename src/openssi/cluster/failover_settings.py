@@ -28,6 +28,8 @@ MEMBERS = "etc/failover.members"  # in the layer: number, address, and 1 if it m
 LAYER_SETTINGS, CIB = "etc/failover.conf", "etc/failover.cib"  # there, too
 SERVED_HERE = "run/ssi/root/served-here"  # by the HA layer
 IN_LAYER = "/usr/lib/openssi/in-layer"  # runs a command of the HA layer on a member
+# For a member's kernel: the initramfs would be a tmpfs, and the layer could be swapped out.
+IN_MEMORY = "rootfstype=ramfs"
 _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
 INTERNAL = "internal"  # DRBD's word

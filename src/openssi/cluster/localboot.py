@@ -54,6 +54,7 @@ def grub_configuration(cluster: Cluster, node: Node, images: Sequence[KernelImag
     key = ""
     if failover_settings.takes_part(cluster.root, node):
         key = f" /{failover_settings.KEY.name}"
+        words = f"{failover_settings.IN_MEMORY} {words}"
         choice = replace(choice, kernel=f"{choice.version}@{failover_settings.VARIANT}")
     for image in kernel_images.put_image_first(images, choice.kernel) if choice.kernel else images:
         lines += [

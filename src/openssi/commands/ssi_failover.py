@@ -219,6 +219,7 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.N
     update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
     for line in (
         *failover.list_lost_mounts(cluster),
+        *failover.list_shared_swap(cluster.root),
         *failover.list_lost_services(cluster.root),
         *_list_missing_cards(cluster),
     ):

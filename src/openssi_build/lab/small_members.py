@@ -167,7 +167,7 @@ class SmallMembers:
             *qemu_command(f"node{number}", memory_mib=640),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
-            "-append", f"console={console} quiet loglevel=6 rootfstype=ramfs {TCG_ARGUMENTS} {entry}",
+            "-append", f"console={console} quiet loglevel=6 {failover_settings.IN_MEMORY} {TCG_ARGUMENTS} {entry}",
             "-netdev", (self.netdev or f"vde,sock={self.lab.switch}") + ",id=inside",
             "-device", f"virtio-net-pci,netdev=inside,mac={mac},romfile=",
         ]  # fmt: skip

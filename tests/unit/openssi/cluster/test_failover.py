@@ -131,6 +131,7 @@ def test_a_member_boots_the_image_with_the_engine_and_the_key_and_no_other_node_
     assert f"initrd /openssi-initrd.img-{version}@failover /openssi-initrd.img-failover-key\n" in member
     other = localboot.grub_configuration(cluster, cluster.node(3), images[:1])
     assert f"initrd /openssi-initrd.img-{version}\n" in other
+    assert [" rootfstype=ramfs " in text for text in (member, other)] == [True, False]
 
 
 def test_the_members_image_follows_the_lists_and_settings_of_all_images(
@@ -167,6 +168,15 @@ def test_filesystems_that_are_not_moved_with_the_root_are_named(cluster: Cluster
     nobody, first = failover.list_lost_mounts(cluster)
     assert nobody.startswith("/etc/fstab: /home: mounted on no node")
     assert first.startswith("/etc/fstab: /srv: stays with node 1")
+
+
+def test_a_swap_file_is_named_unless_it_is_on_a_disk_of_its_node(cluster: Cluster) -> None:
+    lines = ["UUID=a / ext4 defaults", "UUID=b /home ext4 chard,x-ssi.node=1:2", "UUID=c /own ext4 x-ssi.node=2"]
+    places = ("/swapfile", "/home/swap", "/own/swap", "/owner", "/dev/sda2", "UUID=d")
+    lines += [f"{place} none swap sw,x-ssi.node=2" for place in places]
+    (cluster.root / "etc/fstab").write_text("\n".join([*lines, ""]))
+    named = [line.split(": ")[1] for line in failover.list_shared_swap(cluster.root)]
+    assert named == ["/swapfile", "/home/swap", "/owner"]
 
 
 def test_a_firewall_that_no_node_would_start_is_named_until_it_is_given_to_nodes(tmp_path: Path) -> None:
