@@ -69,6 +69,23 @@ def test_root_failover_is_switched_on(members: Members) -> None:
     members.reached.add("on")
 
 
+def test_the_layer_is_in_memory_and_has_a_log_of_its_own(members: Members) -> None:
+    members.needs("on")
+    members.ok(f"{IN_LAYER} stat -f -c %T /usr | grep -x ramfs")
+    members.ok(f"logger --tag system above && {IN_LAYER} logger -p warning -t layer below")
+    members.until("journalctl --boot --identifier system", "above", BOOT_S)
+    members.until("journalctl --boot --identifier failover", "layer: below", BOOT_S)
+
+
+def test_nobody_answers_for_rpcbind(members: Members) -> None:
+    members.needs("on")
+    bind = "import socket; socket.socket(socket.AF_UNIX).bind(chr(0) + '/run/rpcbind.sock')"
+    members.ok(f"""runuser -u nobody -- python3 -c "{bind}" 2>&1 | grep in.use""")
+    members.ok("systemctl unmask rpcbind.socket && ssi-service set rpcbind.socket every")
+    members.ok("systemctl start rpcbind.socket && systemctl show -P ConditionResult rpcbind.socket | grep -x no")
+    members.ok("ssi-service reset rpcbind.socket && systemctl mask rpcbind.socket")
+
+
 def claim_switched_off(machine: Machine, number: int) -> None:
     """Say on the console of ``machine`` that node ``number`` is off; again if the shell has taken the line."""
 

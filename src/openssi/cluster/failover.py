@@ -107,6 +107,9 @@ def list_lost_services(root: Path) -> Iterator[str]:
     for unit in sorted({*own, *(f"{name}.service" for name in _NETWORK_SERVICES)}):
         if (unit not in rules or rules[unit].scope == "init") and services.is_enabled(root, unit):
             yield f"{unit}: starts at no node's boot with root failover (see README.hardmounts, Firewall and services)"
+    # ssi-create masks it unless NFS version 3 is in use.
+    if services.is_enabled(root, "rpcbind.socket") and not (root / "etc/systemd/system/rpcbind.socket").is_symlink():
+        yield "rpcbind: starts on no member of root failover (see README.hardmounts, Firewall and services)"
 
 
 def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]) -> list[str]:

@@ -192,6 +192,15 @@ def test_a_firewall_that_no_node_would_start_is_named_until_it_is_given_to_nodes
     assert not list(failover.list_lost_services(tmp_path))
 
 
+def test_rpcbind_is_named_unless_it_is_masked(tmp_path: Path) -> None:
+    wants = tmp_path / "etc/systemd/system/sockets.target.wants"
+    wants.mkdir(parents=True)
+    (wants / "rpcbind.socket").symlink_to("/usr/lib/systemd/system/rpcbind.socket")
+    assert [line.split(":")[0] for line in failover.list_lost_services(tmp_path)] == ["rpcbind"]
+    (wants.parent / "rpcbind.socket").symlink_to("/dev/null")
+    assert not list(failover.list_lost_services(tmp_path))
+
+
 def test_a_node_that_debian_gives_no_network_does_not_start_from_the_root_s_disk(cluster: Cluster) -> None:
     failover.require_own_network(cluster)
     (cluster.root / configuration.INITNODE).write_text("2\n")
