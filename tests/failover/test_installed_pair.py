@@ -81,7 +81,7 @@ def test_nobody_answers_for_rpcbind(members: Members) -> None:
     members.needs("on")
     bind = "import socket; socket.socket(socket.AF_UNIX).bind(chr(0) + '/run/rpcbind.sock')"
     members.ok(f"""runuser -u nobody -- python3 -c "{bind}" 2>&1 | grep in.use""")
-    members.ok("systemctl unmask rpcbind.socket && ssi-service set rpcbind.socket every")
+    members.ok("systemctl unmask rpcbind.socket && ssi-service set rpcbind.socket every && systemctl daemon-reload")
     members.ok("systemctl start rpcbind.socket && systemctl show -P ConditionResult rpcbind.socket | grep -x no")
     members.ok("ssi-service reset rpcbind.socket && systemctl mask rpcbind.socket")
 
