@@ -15,7 +15,7 @@ import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
-from support.member_consoles import find_server, list_servers, switch_all_off, type_in_layer
+from support.member_consoles import find_server, is_alive, list_servers, switch_all_off, type_in_layer
 from support.member_watch import Watch
 from support.tools import needs
 
@@ -109,6 +109,7 @@ def run_members(
         watch.wait_for_all()
         yield watch, switch
         switch.cuts = ()
+        assert all(map(is_alive, lab.machines.values())), "reset before the cluster went down"
         written = switch_all_off(lab)
     lost_server.check_root(disk, written)
 
