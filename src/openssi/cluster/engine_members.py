@@ -28,7 +28,7 @@ _WAIT = [IN_LAYER, "crm_resource", "--wait", "--timeout", "300"]
 _QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c 'cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p'"
 # By renames: an agent may read these files at any moment.
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
-_LEAVE = "/lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
+_LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
 
 MemberStep = tuple[int, list[str]]  # a node, and the command to run there
 

@@ -1,0 +1,61 @@
+"""The engine of a member is stopped in order: its watchdog is closed as soon as the node has no root, and never before."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+from support import package_chroot
+from support.member_consoles import expect_no_reset, find_server
+from support.member_watch import Watch
+from support.tools import needs
+from support.waiting import PATIENCE_S, eventually
+
+from openssi.cluster.failover_settings import FailoverSettings
+from openssi_build.lab import small_members
+from openssi_build.lab.machines import Lab
+from openssi_build.project import Project
+from openssi_build.upstream import chroot
+
+pytestmark = pytest.mark.boot
+
+WATCHDOG_S = 10
+STOP = 'start /in-layer /lib/failover/stop; echo "<5>STOPPED $?."\n'
+STOPPED = r"\] STOPPED (\d+)\."
+
+
+@pytest.fixture(scope="module")
+def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    """Three members that take part."""
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=5000, watchdog_s=WATCHDOG_S)
+    base, directory = package_chroot.machine_base(project.root, project.cache), tmp_path_factory.mktemp("stop")
+    with chroot.Chroot(base) as debian, Lab(directory, directory, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, directory)
+        Watch(small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})).wait_for_all()
+        yield lab
+
+
+def test_a_member_whose_last_daemons_end_slowly_is_not_reset(lab: Lab) -> None:
+    lab.machines[3].send("crmadmin --dc_lookup\n")
+    coordinator = int(lab.machines[3].wait(r"Designated Controller is: node(\d)", PATIENCE_S)[1])
+    machine = lab.machines[max({1, 2, 3} - {coordinator, find_server(lab)})]
+    scheduler = "$(/in-layer /lib/failover/find-daemon pacemaker-sched)"  # only the coordinator needs its own
+    machine.send(f"start kill -STOP {scheduler}\n{STOP}")
+    expect_no_reset(lab, 3 * WATCHDOG_S)
+    machine.send(f"start kill -CONT {scheduler}\n")
+    assert machine.wait(STOPPED, PATIENCE_S)[1] == "0"
+    machine.send("/lib/failover/find-daemon pacemakerd\n")  # it would forbid corosync to end
+    assert machine.wait(r"find-daemon pacemakerd: (\d)", PATIENCE_S)[1] == "1"
+
+
+def test_a_server_whose_engine_ends_without_giving_the_root_away_is_reset(lab: Lab) -> None:
+    server = lab.machines[find_server(lab)]
+    for machine in set(lab.machines.values()) - {server}:  # or they would ask it to reset itself
+        machine.send(STOP)
+        machine.wait(STOPPED, PATIENCE_S)
+    controller = "$(/in-layer /lib/failover/find-daemon pacemaker-contr)"
+    asked = "/in-layer grep -q Stopping.subdaemon /var/log/pacemaker/pacemaker.log"
+    server.send(f"start kill -STOP {controller}; until {asked}; do sleep 1; done; kill -KILL {controller}\n{STOP}")
+    eventually(lambda: not server.running or "] STOPPED 0." in server.text, "the end of the server", every=0.5)
+    assert not server.running and "without giving the root away" in server.text
