@@ -82,7 +82,7 @@ def test_errors_and_write_protection_are_named(lab: Lab) -> None:
     type_in_layer(second, "blockdev --setro /dev/vdb")
     names = f"UUID={small_members.DISK} {small_members.FURTHER} LABEL=none"
     lines = ask_layer(second, f"set -- {names}; {moved_filesystems.UNUSABLE}")
-    assert lines == [f"{small_members.FURTHER} is write-protected", "finds no disk with LABEL=none"]
+    assert lines == [f"{small_members.FURTHER} is write-protected", "no disk has LABEL=none"]
     type_in_layer(first, f"crm_resource --resource root --move --node node{3 - number}")
     wait_for_more(second, SERVES, 0)
     assert list_problems(lab) == ["/written is read-only"]

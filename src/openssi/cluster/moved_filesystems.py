@@ -27,7 +27,7 @@ SERVED = (
     'echo "$point ${options%%,*} $(cat "/sys/fs/ext4/${device##*/}/errors_count")"; done'
 )
 UNUSABLE = (
-    'for name; do if ! device=$(/lib/failover/find-disk "$name"); then echo "finds no disk with $name"; '
+    'for name; do if ! device=$(/lib/failover/find-disk "$name" 2>&1); then echo "$device"; '
     'elif [ "$(blockdev --getro "$device")" = 1 ]; then echo "$name is write-protected"; fi; done'
 )
 _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")

@@ -11,6 +11,7 @@ from support.tools import ROOT
 from openssi.core import files, run
 
 PROGRAM = ROOT / "failover/system/usr/lib/openssi/failover-drivers"
+LAYER = "usr/share/openssi/failover/layer/lib/failover"
 
 
 def make_watchdog(root: Path, device: str, holders: Sequence[str]) -> None:
@@ -64,7 +65,9 @@ SAS = "pci0/mpt3sas/host0/block/sda"
 ISCSI = "platform/host2/session1/target2:0:0/block/sdb"
 
 
-def ask_for_disk(root: Path, disk: str, *, below: Sequence[str] = (), uuid: str = "") -> tuple[int, bytes, bytes]:
+def ask_for_disk(
+    root: Path, disk: str, *, below: Sequence[str] = (), uuid: str = "", find_disk: str = "true"
+) -> tuple[int, bytes, bytes]:
     """Run the program for the device ``disk`` of sysfs, which is made of those ``below``; a PCI device has the name of its driver."""
     devices = root / "sys/devices"
     for name in (disk, *below):
@@ -79,6 +82,7 @@ def ask_for_disk(root: Path, disk: str, *, below: Sequence[str] = (), uuid: str 
     (make_directory(root / "sys/class/block") / path.name).symlink_to(path)
     (root / "alias").symlink_to(path.name)  # as in /dev/mapper
     files.write_file(root / "findfs", f"#!/bin/sh\necho {root}/{'alias' if uuid else path.name}\n", mode=0o755)
+    files.write_file(make_directory(root / LAYER) / "find-disk", f"#!/bin/sh\n{find_disk}\n", mode=0o755)
     return run.run_status([PROGRAM, "UUID=1"], env={"OPENSSI_ROOT": str(root), "PATH": f"{root}:{run.PATH}"})
 
 
@@ -123,3 +127,8 @@ def test_a_disk_with_a_login_needs_the_driver_of_its_transport(tmp_path: Path) -
     (make_directory(tmp_path / "cluster/etc") / "failover-login").write_text("/usr/sbin/iscsistart -b\n")
     (make_directory(tmp_path / "sys/devices/platform/host2/scsi_host/host2") / "proc_name").write_text("iscsi_tcp\n")
     assert ask_for_disk(tmp_path, ISCSI) == (0, b"iscsi_tcp\n", b"")
+
+
+def test_a_disk_that_the_layer_would_refuse_is_refused_with_its_reason(tmp_path: Path) -> None:
+    status, _, error = ask_for_disk(tmp_path, SAS, find_disk='echo "two have $1" >&2; exit 2')
+    assert (status, error) == (1, b"failover-drivers: two have UUID=1\n")

@@ -141,8 +141,8 @@ def test_monitoring_does_not_wait_for_a_member_that_hangs(
 
 def test_monitoring_asks_the_next_server_for_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Engine().run_on(tmp_path, monkeypatch)
-    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv, timeout: [f"finds no disk with {argv[-1]}"])
-    assert check(tmp_path) == ["node 2: finds no disk with UUID=1"]
+    monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv, timeout: [f"no disk has {argv[-1]}"])
+    assert check(tmp_path) == ["node 2: no disk has UUID=1"]
 
 
 def test_a_server_without_the_init_role_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
