@@ -27,7 +27,7 @@ BIOS_GRUB = "usr/lib/grub/i386-pc"
 # The programs that ask or change a device; the device's filesystem is the directory $DISK.
 STUBS = {
     "findfs": '[ "$1" = UUID=ABCD-1234 ] && echo /dev/sda1',
-    "lsblk": "case $5 in /dev/sda1) echo sda ;; /dev/sda) ;; *) exit 32 ;; esac",
+    "lsblk": 'case $5 in /dev/sda1) echo sda ;; /dev/sda) ;; NAME,TYPE,UUID) echo "/dev/sda1 part ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
     "blkid": '[ -z "$(eval echo "\\$$3")" ] || eval echo "\\$$3"',
     "mount": 'rmdir "$4"; ln -s "$DISK" "$4"; umask >"$DISK.umask"',
     "umount": 'rm "$1"; mkdir "$1"',
@@ -120,6 +120,15 @@ def files(bench: Bench) -> list[Path]:
 )
 def test_what_is_no_partition_here_is_refused(device: str, says: str, bench: Bench) -> None:
     assert bench.call("--check", device) == (1, [f"make-bootable: {says}"])
+
+
+def test_nothing_is_written_to_one_of_two_partitions_with_the_name(bench: Bench, files: list[Path]) -> None:
+    bench.uefi()
+    says = "make-bootable: UUID=ABCD-1234: both /dev/sda1 and /dev/sdb1 have it: detach or format the one that is not the boot device"
+    assert bench.call("UUID=ABCD-1234", *files, OTHERS="\n/dev/sdb1 part ABCD-1234") == (1, [says])
+    assert bench.names() == set()
+    others = "\n/dev/sdb1 part ABCD-12345\n/dev/loop0 loop ABCD-1234\n/dev/sda1 part ABCD-1234"
+    assert bench.call("UUID=ABCD-1234", *files, OTHERS=others)[0] == 0
 
 
 @pytest.mark.parametrize(
