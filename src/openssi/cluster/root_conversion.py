@@ -27,7 +27,7 @@ def is_converted(root: Path) -> bool:
 
 def convert_root(root: Path, say: Say, *, dry: bool) -> None:
     """Let the root's filesystem shrink at the next boot; Error if it is too full, or is not this node's own ext4 partition."""
-    _require_failover_off(root)
+    failover_settings.require_off(root)
     device, free_bytes = _find_partition()
     entries = fstab.parse_fstab(derived_files.read_text_or_empty(root / "etc/fstab"))
     if any(entry.point == "/" and _GROWS in entry.options for entry in entries):
@@ -55,7 +55,7 @@ def convert_root(root: Path, say: Say, *, dry: bool) -> None:
 
 def unconvert_root(root: Path, say: Say, *, dry: bool) -> None:
     """Let the root's filesystem fill its partition again, at once; Error while root failover is on."""
-    _require_failover_off(root)
+    failover_settings.require_off(root)
     device, _ = _find_partition()
     if not dry:
         run.run([ROOM, "wipe", device], timeout=run.PATIENCE_S)
@@ -70,11 +70,6 @@ def wipe_metadata(cluster: Cluster) -> None:
     if is_converted(cluster.root):
         script = f'if disk=$(findmnt --noheadings --types ext4 --output SOURCE /); then {ROOM} wipe "$disk"; fi'
         remote_commands.ask_node(cluster.init_node.number, ["sh", "-c", script])
-
-
-def _require_failover_off(root: Path) -> None:
-    if failover_settings.is_member(root) or failover_settings.read_failover_settings(root):
-        raise Error("root failover is on", hint=failover_settings.OFF_HINT)
 
 
 def _find_partition() -> tuple[str, int]:

@@ -15,12 +15,15 @@ from openssi.cluster import (
     clustertab,
     configuration,
     differences,
+    failover_settings,
     first_node,
     first_node_plan,
     interfaces,
     obstacles,
 )
 from openssi.cluster.answers import Answers, CheckedAnswers
+from openssi.cluster.configuration import Cluster
+from openssi.cluster.failover import require_own_network
 from openssi.cluster.interfaces import Interface
 from openssi.cluster.journal import Journal
 from openssi.commands import root_directory
@@ -48,6 +51,8 @@ def main(argv: Sequence[str]) -> int:
         replies = _ask(root, Console(), replies, list_cards)
     replies = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), replies)
     complete = answers.check_answers(replies, list_cards(), _resolved(root, replies))
+    if failover_settings.is_on(root):
+        _require_same_engine(configuration.load_cluster(root), complete)
     problems = obstacles.find_obstacles(complete) if root == Path("/") else []
     print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
     if options.check:
@@ -106,6 +111,20 @@ def require_init_node(root: Path) -> None:
     """Raise Error on a node that does not have the root."""
     if not configuration.is_init_node(root):
         raise Error("this is not the init node", hint="run it there: onnode init ssi-create …")
+
+
+def _require_same_engine(cluster: Cluster, complete: CheckedAnswers) -> None:
+    """Raise Error unless this is the first node, and the answers on which root failover rests stay as they are."""
+    require_own_network(cluster)
+    own = cluster.init_node
+    for option, same in (
+        ("--node-number", complete.number == own.number),
+        ("--interconnect", (complete.nic.ip, complete.nic.network) == (own.ip, cluster.interconnect)),
+        ("--service-address", complete.service_address == cluster.service_address),
+        ("--root-failover", complete.failover == cluster.settings.root_failover),
+    ):
+        if not same:
+            raise Error(f"{option}: cannot change while root failover is on", hint=failover_settings.OFF_HINT)
 
 
 def _given(options: argparse.Namespace) -> Answers:
@@ -244,6 +263,7 @@ def _make(root: Path, complete: CheckedAnswers) -> int:
 
 def _undo(root: Path, options: argparse.Namespace) -> int:
     require_init_node(root)
+    failover_settings.require_off(root)
     journal = Journal(root)
     if options.dry_run:
         for entry in reversed(journal.entries):
