@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
-from support.member_consoles import switch_all_off, type_in_layer
+from support.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_more, wait_for_writers
+from support.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
@@ -25,12 +26,19 @@ from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.boot
 
+EQUAL = "both copies of the root are equal"
+
 
 def cut_off(machine: Machine) -> None:
     """Take the interconnect from ``machine``: it must reset itself, and never take its own copy for the newer one."""
     machine.monitor("set_link", name="inside", up=False)
     machine.wait_end(PATIENCE_S)
     assert "is old from now on" not in machine.text
+
+
+def break_disk(machine: Machine) -> None:
+    """Let the disk of ``machine`` answer each request with an error, until it is switched on again."""
+    machine.monitor("human-monitor-command", **{"command-line": "drive_del disk"})
 
 
 def replay_journal(disk: Path) -> Path:
@@ -67,7 +75,7 @@ def open_members(
 
 def test_a_further_filesystem_with_copies_moves_with_the_root(project: Project, tmp_path: Path) -> None:
     with open_members(project, tmp_path, further=True) as members:
-        last, written = lost_server.lose_the_server(members, before_end="both copies of the root are equal")
+        last, written = lost_server.lose_the_server(members, before_end=EQUAL)
     lost_server.check_root(f"{members.further[last]}?offset={MIB}", written, "/")
     lost_server.check_root(replay_journal(members.further[3 - last]), written, "/")
 
@@ -78,7 +86,7 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
 ) -> None:
     with open_members(project, tmp_path) as members:
         disks = members.disks
-        last, written = lost_server.lose_the_server(members, lose, "both copies of the root are equal")
+        last, written = lost_server.lose_the_server(members, lose, EQUAL)
         lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
         lost_server.check_root(replay_journal(disks[3 - last]), written)
         if lose is cut_off:
@@ -94,11 +102,48 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
     lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
 
 
+def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project: Project, tmp_path: Path) -> None:
+    with open_members(project, tmp_path) as members:
+        lab, watch = members.lab, Watch(members)
+        watch.wait_for_all()
+        first = find_server(lab)
+        server, second = lab.machines[first], 3 - first
+        wait_for_more(server, EQUAL, 0)
+        count = server.text.count(EQUAL)
+        break_disk(lab.machines[second])
+        wait_for_more(lab.machines[second], "Local IO failed", 0)
+        wait_for_writers(lab)
+        lab.machines[second].kill()
+        watch.wait_for_all()
+        wait_for_more(server, EQUAL, count)
+
+        break_disk(server)
+        server.wait_end(PATIENCE_S)
+        del lab.machines[first]
+        wait_for_more(lab.machines[second], small_members.SERVES, 0)
+        wait_for_writers(lab)
+
+        # The room loses its power, and the node with the old copy is the first to come back.
+        for number in (second, 3):
+            lab.machines.pop(number).kill()
+        old = members.start(first)
+        old.wait("majority of node 1 2 3", PATIENCE_S)
+        members.start(3)
+        old.wait("may be old: waiting for the other one", PATIENCE_S)
+        assert small_members.SERVES not in old.text
+        watch.wait_for_all()
+        last = find_server(lab)
+        wait_for_more(lab.machines[last], EQUAL, 0)
+        written = switch_all_off(lab)
+    lost_server.check_root(f"{members.disks[last]}?offset={MIB}", written)
+    lost_server.check_root(replay_journal(members.disks[3 - last]), written)
+
+
 def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: Project, tmp_path: Path) -> None:
     with open_members(project, tmp_path, damage=b"mkdir /broken\nclri /broken\n") as members:
         lab, disks = members.lab, members.disks
         first, second, third = (members.start(number) for number in members.numbers)
-        first.wait("both copies of the root are equal", PATIENCE_S)
+        first.wait(EQUAL, PATIENCE_S)
         third.wait(r"WRITTEN 3-2\.", PATIENCE_S)
         third.send("start ls /broken\n")
         for server in first, second:
@@ -124,7 +169,7 @@ def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: P
         # For ssi-failover on --copy, and the reboot.
         type_in_layer(first, "drbdmeta --force 0 v08 /dev/vda1 internal create-md")
         type_in_layer(first, "/lib/failover/mirror up 1")
-        second.wait("both copies of the root are equal", PATIENCE_S)
+        second.wait(EQUAL, PATIENCE_S)
         written = switch_all_off(lab)
     lost_server.check_root(f"{disks[2]}?offset={MIB}", written)
     lost_server.check_root(replay_journal(disks[1]), written)
