@@ -163,20 +163,15 @@ def is_member(root: Path) -> bool:
     return (root / _MEMBER).exists()
 
 
-def is_on(root: Path) -> bool:
-    """Return True if root failover is on, or the cluster has not restarted since it was switched off."""
+def uses_failover(root: Path) -> bool:
+    """Return True if root failover is switched on, or still runs on this node."""
     return is_member(root) or (root / SETTINGS).exists()
 
 
 def require_off(root: Path) -> None:
-    """Raise Error if root failover is_on()."""
-    if is_on(root):
+    """Raise Error if the tree ``root`` uses_failover()."""
+    if uses_failover(root):
         raise Error("root failover is on", hint=OFF_HINT)
-
-
-def uses_failover(root: Path) -> bool:
-    """Return True if root failover is switched on, or still runs on this node."""
-    return is_member(root) or (root / SETTINGS).exists()
 
 
 def awaits_restart(root: Path) -> bool:

@@ -44,14 +44,16 @@ def main(argv: Sequence[str]) -> int:
     if options.cards:
         return _print_cards(list_cards(), as_json=options.json)
     replies = _given(options)
-    if replies != Answers() and answers.list_missing_answers(replies) and configuration.cluster_exists(root):
+    has_failover = failover_settings.uses_failover(root)
+    partial = has_failover or answers.list_missing_answers(replies)
+    if replies != Answers() and partial and configuration.cluster_exists(root):
         replies = answers.merge_answers(_before(root), replies)  # the other answers of this cluster stay
     asks = prompt.at_console() and not options.yes
     if asks:
         replies = _ask(root, Console(), replies, list_cards)
     replies = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), replies)
     complete = answers.check_answers(replies, list_cards(), _resolved(root, replies))
-    if failover_settings.is_on(root):
+    if has_failover:
         _require_same_engine(configuration.load_cluster(root), complete)
     problems = obstacles.find_obstacles(complete) if root == Path("/") else []
     print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")

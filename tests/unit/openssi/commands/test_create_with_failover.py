@@ -56,5 +56,6 @@ def test_a_node_that_has_taken_over_does_not_get_the_files_of_the_first_one(
 
 
 def test_other_answers_can_change(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert invoke(monkeypatch, ssi_create, "--yes", *CARD, "--pool", "10.0.0.150-10.0.0.160") == 0
+    required = ["--node-number", "1", *CARD, "--boot-protocol", "P", "--clustername", "galaxy"]
+    assert invoke(monkeypatch, ssi_create, "--yes", *required, "--pool", "10.0.0.150-10.0.0.160") == 0
     assert configuration.load_cluster(tree).settings.pool == ("10.0.0.150", "10.0.0.160")
