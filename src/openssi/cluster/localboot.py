@@ -7,7 +7,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from openssi.cluster import configuration, derived_files, failover_settings, kernel_choice, node_sets, remote_commands
+from openssi.cluster import (
+    configuration,
+    derived_files,
+    failover_settings,
+    fstab,
+    kernel_choice,
+    node_sets,
+    remote_commands,
+)
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.core import files
@@ -66,13 +74,13 @@ def grub_configuration(cluster: Cluster, node: Node, images: Sequence[KernelImag
     return "\n".join(lines) + "\n"
 
 
-def stable_device_name(node: Node, device: str) -> str:
+def stable_device_name(cluster: Cluster, node: Node, device: str) -> str:
     """Return ``UUID=…`` of the filesystem on the node's ``device``: a disk is sda at one boot and sdb at the next.
 
     ``LABEL=…`` and ``UUID=…`` are returned unchanged. Error when the node can't boot from ``device``; nothing is
     written to it.
     """
-    *_, uuid = _make_bootable(node, ["--check", device]) or [""]
+    *_, uuid = _make_bootable(cluster, node, ["--check", device]) or [""]
     if not re.fullmatch(r"[0-9A-Fa-f-]+", uuid):
         raise Error(f"node {node.number}: {device}: expected the UUID of its filesystem, not {uuid!r}")
     return device if "=" in device else f"UUID={uuid}"
@@ -89,8 +97,22 @@ def loader_variables(platform: Architecture) -> list[str]:
     return [f"{name}={value}" for name, value in values.items()]
 
 
-def _make_bootable(node: Node, words: list[str]) -> list[str]:
-    command = ["env", *loader_variables(host_architecture()), _PROGRAM, *words]
+def list_shared_filesystems(cluster: Cluster, node: Node) -> list[str]:
+    """Return the filesystems that another node than ``node`` mounts, or may get with the root; a disk that both reach shows them here, too."""
+    settings = failover_settings.read_failover_settings(cluster.root)
+    names = {settings.device} if settings else set()
+    for entry in fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / "etc/fstab")):
+        owners = (entry.nodes or str(cluster.init_node.number)).split(":")
+        # Each node may have a disk of its own with one label.
+        foreign = entry.device.startswith("UUID=") and {"*", str(node.number)}.isdisjoint(owners)
+        if entry.point == "/" or entry.moves or foreign:
+            names.add(entry.device.replace('"', ""))
+    return sorted(names)
+
+
+def _make_bootable(cluster: Cluster, node: Node, words: list[str]) -> list[str]:
+    shared = " ".join(list_shared_filesystems(cluster, node))
+    command = ["env", f"SHARED={shared}", *loader_variables(host_architecture()), _PROGRAM, *words]
     return remote_commands.ask_node(node.number, command, program=_PROGRAM)
 
 
@@ -117,7 +139,7 @@ def _write_boot_device(cluster: Cluster, node: Node, device: str) -> list[str]:
     files.write_if_changed(new, grub_configuration(cluster, node, images))
     names = [str(file) for image in images for file in (image.kernel, image.initrd)]
     key = [str(cluster.root / failover_settings.KEY)] if member else []
-    lines = _make_bootable(node, [device, str(new), *names, *key])
+    lines = _make_bootable(cluster, node, [device, str(new), *names, *key])
     new.replace(path)
     return lines
 

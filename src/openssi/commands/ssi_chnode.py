@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from pathlib import Path
 
 from openssi.cluster import (
     clustertab,
     configuration,
     differences,
     failover_members,
+    failover_settings,
     failover_update,
     localboot,
     node_requests,
@@ -59,7 +61,7 @@ def main(argv: Sequence[str]) -> int:
     device = options.device
     if device and device != "none" and (node != cluster.init_node or cluster.settings.root_failover):
         node_requests.replace_node_fields(node, bootdev=device)  # checked before the node is asked
-        device = localboot.stable_device_name(node, device)
+        device = localboot.stable_device_name(cluster, node, device)
     changed = _changed_node(cluster, node, device, options)
     node_requests.check_changed_node(cluster, changed, options.nodename)
     table = [changed if other == node else other for other in cluster.nodes]
@@ -85,9 +87,17 @@ def main(argv: Sequence[str]) -> int:
         failover_update.apply_failover_update(update, print, print_warning)
     elif device and device != "none":
         _install_device(configuration.load_cluster(root), changed, options.device)
+    if _leaves_engine_behind(root, node, changed):
+        print_warning(f"node {node.number}: if {node.bootdev} still exists, erase it: it has the engine and its key")
     for line in failover_members.list_next_steps(changed) if changed.initnode and not node.initnode else ():
         print(line)
     return 0
+
+
+def _leaves_engine_behind(root: Path, node: Node, changed: Node) -> bool:
+    """Return True if a member has got another boot device; a label might name the same one."""
+    uuids = {name for name in (node.bootdev, changed.bootdev) if name and name.startswith("UUID=")}
+    return len(uuids) == 2 and failover_settings.takes_part(root, node)
 
 
 def _install_device(cluster: Cluster, node: Node, name: str) -> None:

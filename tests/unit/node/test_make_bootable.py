@@ -27,8 +27,9 @@ BIOS_GRUB = "usr/lib/grub/i386-pc"
 # The programs that ask or change a device; the device's filesystem is the directory $DISK.
 STUBS = {
     "findfs": '[ "$1" = UUID=ABCD-1234 ] && echo /dev/sda1',
-    "lsblk": 'case $5 in /dev/sda1) echo sda ;; /dev/sda) ;; NAME,TYPE,UUID) echo "/dev/sda1 part ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
+    "lsblk": 'case $5 in /dev/sda[12]) echo sda ;; /dev/sda) ;; NAME,TYPE,UUID) echo "/dev/sda1 part ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
     "blkid": '[ -z "$(eval echo "\\$$3")" ] || eval echo "\\$$3"',
+    "findmnt": 'echo "${ROOT_SOURCE:-10.0.0.254:/}"',
     "mount": 'rmdir "$4"; ln -s "$DISK" "$4"; umask >"$DISK.umask"',
     "umount": 'rm "$1"; mkdir "$1"',
     "grub-install": 'echo "grub-install $*" >>"$LOG"; case $* in *--modules=*) exit "$LARGE" ;; esac; exit "$FAILS"',
@@ -122,10 +123,27 @@ def test_what_is_no_partition_here_is_refused(device: str, says: str, bench: Ben
     assert bench.call("--check", device) == (1, [f"make-bootable: {says}"])
 
 
+@pytest.mark.parametrize("name", ["UUID=ABCD-1234", "LABEL=home"])
+def test_a_filesystem_of_another_node_is_not_even_mounted(bench: Bench, name: str) -> None:
+    bench.uefi()
+    says = f"make-bootable: /dev/sda1: has {name}, which other nodes mount; take a partition of this node's own"
+    assert bench.call("--check", "/dev/sda1", LABEL="home", SHARED=f"UUID=1 {name}") == (1, [says])
+    assert not (bench.directory / "disk.umask").exists()
+    assert bench.call("--check", "/dev/sda1", SHARED="UUID=1 LABEL=home") == (0, ["ABCD-1234"])
+
+
+def test_the_boot_record_that_starts_debian_from_the_root_s_disk_is_kept(bench: Bench) -> None:
+    status, (line,) = bench.call("--check", "/dev/sda1", filesystem="ext4", kind=LINUX, ROOT_SOURCE="/dev/sda2")
+    assert status == 1 and "take another disk" in line
+    bench.uefi()
+    assert bench.call("--check", "/dev/sda1", ROOT_SOURCE="/dev/sda2") == (0, ["ABCD-1234"])
+
+
 def test_nothing_is_written_to_one_of_two_partitions_with_the_name(bench: Bench, files: list[Path]) -> None:
     bench.uefi()
     says = "make-bootable: UUID=ABCD-1234: both /dev/sda1 and /dev/sdb1 have it: detach or format the one that is not the boot device"
     assert bench.call("UUID=ABCD-1234", *files, OTHERS="\n/dev/sdb1 part ABCD-1234") == (1, [says])
+    assert bench.call("--check", "/dev/sda1", OTHERS="\n/dev/sdb1 part ABCD-1234") == (1, [says])
     assert bench.names() == set()
     others = "\n/dev/sdb1 part ABCD-12345\n/dev/loop0 loop ABCD-1234\n/dev/sda1 part ABCD-1234"
     assert bench.call("UUID=ABCD-1234", *files, OTHERS=others)[0] == 0

@@ -17,6 +17,11 @@ from openssi.core.errors import Error
 from openssi.netboot.kernel_images import KernelImage
 
 
+@pytest.fixture
+def cluster(tmp_path: Path) -> Cluster:
+    return clusters.make_members(tmp_path)
+
+
 def test_an_empty_disk_gets_one_partition_and_an_empty_partition_none() -> None:
     label, *rest = ssi_swap.plan_swap({"path": "/dev/nvme0n1", "type": "disk", "fstype": None, "pttype": None})
     assert "type=swap" in label and "sfdisk --quiet /dev/nvme0n1 " in label
@@ -94,17 +99,16 @@ def test_grub_starts_the_newest_kernel_with_the_parameters_of_the_node(tmp_path:
     ],
 )
 def test_a_boot_device_that_the_node_refuses_is_refused(
-    status: int, output: bytes, expected: str, monkeypatch: pytest.MonkeyPatch
+    status: int, output: bytes, expected: str, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: NodeResult(2, status, output))
     with pytest.raises(Error, match=expected):
-        localboot.stable_device_name(Node(2, "10.0.0.2", "52:54:00:00:00:02", "P"), "/dev/sda1")
+        localboot.stable_device_name(cluster, cluster.node(2), "/dev/sda1")
 
 
 def test_a_failed_update_of_a_boot_device_is_a_problem_until_one_succeeds(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = clusters.make_members(tmp_path)
     cluster = replace(cluster, nodes=tuple(replace(node, bootdev="UUID=1") for node in cluster.nodes))
     statuses = [0, 1]
     monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: NodeResult(2, statuses.pop(), b""))
@@ -115,8 +119,18 @@ def test_a_failed_update_of_a_boot_device_is_a_problem_until_one_succeeds(
 
 
 @pytest.mark.parametrize("uuid", ["1b2c-0a", "ABCD-1234"])
-def test_a_boot_device_is_kept_by_what_does_not_change(uuid: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_boot_device_is_kept_by_what_does_not_change(
+    uuid: str, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(remote_commands, "run_on_node", lambda *_, **__: NodeResult(2, 0, f"{uuid}\n".encode()))
-    node = Node(2, "10.0.0.2", "52:54:00:00:00:02", "P")
-    assert localboot.stable_device_name(node, "/dev/sda1") == f"UUID={uuid}"
-    assert localboot.stable_device_name(node, "LABEL=boot") == "LABEL=boot"
+    assert localboot.stable_device_name(cluster, cluster.node(2), "/dev/sda1") == f"UUID={uuid}"
+    assert localboot.stable_device_name(cluster, cluster.node(2), "LABEL=boot") == "LABEL=boot"
+
+
+def test_the_filesystems_of_other_nodes_are_known_by_fstab_and_by_root_failover(cluster: Cluster) -> None:
+    (cluster.root / "etc/fstab").write_text(
+        "LABEL=root / ext4 x-ssi.node=1\nUUID=a /home ext4 chard,x-ssi.node=1:2\nUUID=b /srv ext4 defaults\n"
+        "UUID=c /own ext4 x-ssi.node=2\nLABEL=scratch /scratch ext4 x-ssi.node=3\nUUID=d /all ext4 x-ssi.node=*\n"
+    )
+    (cluster.root / "cluster/etc/failover.toml").write_text('device = "UUID=e"\nwitnesses = [3]\n')
+    assert localboot.list_shared_filesystems(cluster, cluster.node(2)) == ["LABEL=root", "UUID=a", "UUID=b", "UUID=e"]

@@ -96,7 +96,7 @@ def engine(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Engine:
     monkeypatch.setattr(remote_commands, "ask_node", engine.answer)
     monkeypatch.setattr(failover_layer, "pack_layer", pack_layer)
     monkeypatch.setattr(failover, "make_images", lambda _: None)
-    monkeypatch.setattr(localboot, "stable_device_name", lambda _, device: device)
+    monkeypatch.setattr(localboot, "stable_device_name", lambda *words: words[-1])
     monkeypatch.setattr(localboot, "install_boot_device", lambda _, node: engine.answer(node.number, ["boot device"]))
     return engine
 
@@ -121,6 +121,15 @@ def test_a_change_that_the_engine_cannot_follow_is_refused(
     assert call(line, monkeypatch) == 1
     assert says in capsys.readouterr().err
     assert machine_tree.picture(engine.root) == before
+
+
+def test_a_member_s_former_boot_device_is_named(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for uuid in ("aa", "bb", "bb"):
+        assert call(f"ssi-chnode 2 --device UUID={uuid}", monkeypatch) == 0
+    warnings = capsys.readouterr().err
+    assert "if UUID=aa still exists, erase it" in warnings and "UUID=bb" not in warnings
 
 
 @pytest.mark.parametrize("leave", ["ssi-chnode 4 --no-failover", "ssi-rmnode 4 --force"])
