@@ -31,12 +31,13 @@ from openssi.cluster.failover_settings import LAYER, FailoverSettings
 from openssi.cluster.first_node_plan import chrony_node_text, chrony_server_text
 from openssi.cluster.fstab import FstabEntry
 from openssi.cluster.journal import Journal
-from openssi.cluster.node_directories import INTERFACES
+from openssi.cluster.node_directories import INTERCONNECT_NOTE
 from openssi.cluster.witness_keys import WITNESS_KEYS
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
 from openssi.initrd import codecs, cpio, failover_layer, installed_images
+from openssi.netboot.kernel_images import kernel_version_key
 
 CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
@@ -243,7 +244,7 @@ def make_images(root: Path) -> None:
 def has_own_network(root: Path, number: int) -> bool:
     """Return True if node ``number`` can start from the root's disk: Debian configures its network then, not our boot image."""
     path = configuration.node_directory(root, number) / "etc/network/interfaces"
-    return not path.exists() or path.read_text(errors="replace") != INTERFACES
+    return not path.exists() or INTERCONNECT_NOTE not in path.read_text(errors="replace")
 
 
 def require_own_network(cluster: Cluster) -> None:
@@ -278,7 +279,21 @@ def put_grub_aside(root: Path) -> None:
 def put_grub_back(root: Path) -> None:
     """Let the root's disk start a machine again; the engine must have ended."""
     if (root / _GRUB_ASIDE).is_dir():
+        _replace_removed_kernels(root / _GRUB_ASIDE / "grub.cfg", root / "boot")
         (root / _GRUB_ASIDE).rename(root / _GRUB)
+
+
+def _replace_removed_kernels(menu: Path, boot: Path) -> None:
+    """Let each entry whose kernel is gone start the newest one. update-grub cannot do that while the root is on NFS."""
+    versions = (path.name.removeprefix("vmlinuz-") for path in boot.glob("vmlinuz-*"))
+    installed = sorted((name for name in versions if (boot / f"initrd.img-{name}").exists()), key=kernel_version_key)
+    if not installed or not menu.exists():
+        return
+    old = text = menu.read_bytes()
+    for version in set(re.findall(rb"/vmlinuz-(\S+)", old)) - {name.encode() for name in installed}:
+        text = re.sub(rb"(?<=[- ])%s(?![\w.+~-])" % re.escape(version), installed[-1].encode(), text)
+    if text != old:
+        files.write_file(menu, text, mode=menu.stat().st_mode & 0o777)
 
 
 def finish_removal(root: Path) -> None:

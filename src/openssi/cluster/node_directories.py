@@ -22,7 +22,8 @@ from openssi.core import files
 from openssi.core.errors import Error
 
 _NEW, _OLD = ".new-node", ".old-node"
-INTERFACES = "auto lo\niface lo inet loopback\n# The interconnect's card is brought up before the root is mounted.\n"
+INTERCONNECT_NOTE = "# The interconnect's card is brought up before the root is mounted."
+INTERFACES = f"auto lo\niface lo inet loopback\n{INTERCONNECT_NOTE}\n"
 
 
 def make_new_directory(cluster: Cluster, node: Node, nodename: str) -> None:

@@ -204,6 +204,8 @@ def test_rpcbind_is_named_unless_it_is_masked(tmp_path: Path) -> None:
 def test_a_node_that_debian_gives_no_network_does_not_start_from_the_root_s_disk(cluster: Cluster) -> None:
     failover.require_own_network(cluster)
     (cluster.root / configuration.INITNODE).write_text("2\n")
+    with (cluster.root / "cluster/node2/etc/network/interfaces").open("a") as file:  # as README.CVIP says
+        file.write("auto eth0\niface eth0 inet dhcp\n")
     with pytest.raises(Error, match=r"node 2: .*interfaces.*ssi-failover move 1 first"):
         failover.require_own_network(cluster)
 
@@ -217,6 +219,22 @@ def test_the_root_s_disk_starts_no_machine_until_root_failover_is_off(tmp_path: 
     for _ in range(2):
         failover.finish_removal(tmp_path)
         assert (tmp_path / "boot/grub/grub.cfg").read_text() == "a menu"
+
+
+def test_the_root_s_disk_starts_the_newest_kernel_in_place_of_one_that_was_removed_meanwhile(tmp_path: Path) -> None:
+    def format_menu(*versions: str) -> str:
+        entry = "menuentry 'Linux {0}' {{\n\tlinux\t/boot/vmlinuz-{0} ro\n\tinitrd\t/boot/initrd.img-{0}\n}}\n"
+        return "".join(map(entry.format, versions))
+
+    (tmp_path / "boot/grub").mkdir(parents=True)
+    (tmp_path / "boot/grub/grub.cfg").write_text(format_menu("6.12.1", "6.12.10"))
+    failover.put_grub_aside(tmp_path)
+    for version in ("6.12.10", "6.12.99", "6.12.100"):
+        (tmp_path / f"boot/vmlinuz-{version}").touch()
+        (tmp_path / f"boot/initrd.img-{version}").touch()
+    (tmp_path / "boot/vmlinuz-6.13.1").touch()  # without an initramfs
+    failover.put_grub_back(tmp_path)
+    assert (tmp_path / "boot/grub/grub.cfg").read_text() == format_menu("6.12.100", "6.12.10")
 
 
 REPORT = b"""<pacemaker-result><nodes>
