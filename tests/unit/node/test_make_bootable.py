@@ -27,7 +27,7 @@ BIOS_GRUB = "usr/lib/grub/i386-pc"
 # The programs that ask or change a device; the device's filesystem is the directory $DISK.
 STUBS = {
     "findfs": '[ "$1" = UUID=ABCD-1234 ] && echo /dev/sda1',
-    "lsblk": 'case $5 in /dev/sda[12]) echo sda ;; /dev/sda) ;; NAME,TYPE,UUID) echo "/dev/sda1 part ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
+    "lsblk": 'case $5 in /dev/sda[12]) echo sda ;; /dev/sda) ;; KNAME,*,UUID) echo "/dev/sda1 part 0x5 a ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
     "blkid": '[ -z "$(eval echo "\\$$3")" ] || eval echo "\\$$3"',
     "findmnt": 'echo "${ROOT_SOURCE:-10.0.0.254:/}"',
     "mount": 'rmdir "$4"; ln -s "$DISK" "$4"; umask >"$DISK.umask"',
@@ -142,10 +142,11 @@ def test_the_boot_record_that_starts_debian_from_the_root_s_disk_is_kept(bench: 
 def test_nothing_is_written_to_one_of_two_partitions_with_the_name(bench: Bench, files: list[Path]) -> None:
     bench.uefi()
     says = "make-bootable: UUID=ABCD-1234: both /dev/sda1 and /dev/sdb1 have it: detach or format the one that is not the boot device"
-    assert bench.call("UUID=ABCD-1234", *files, OTHERS="\n/dev/sdb1 part ABCD-1234") == (1, [says])
-    assert bench.call("--check", "/dev/sda1", OTHERS="\n/dev/sdb1 part ABCD-1234") == (1, [says])
+    assert bench.call("UUID=ABCD-1234", *files, OTHERS="\n/dev/sdb1 part 0x6 a ABCD-1234") == (1, [says])
+    assert bench.call("--check", "/dev/sda1", OTHERS="\n/dev/sdb1 part 0x6 a ABCD-1234") == (1, [says])
     assert bench.names() == set()
-    others = "\n/dev/sdb1 part ABCD-12345\n/dev/loop0 loop ABCD-1234\n/dev/sda1 part ABCD-1234"
+    assert bench.call("--check", "/dev/sda1", OTHERS="\n/dev/sdb1 part   ABCD-1234") == (1, [says])
+    others = "\n/dev/sdb1 part 0x6 b ABCD-12345\n/dev/loop0 loop   ABCD-1234\n/dev/sdc1 part 0x5 a ABCD-1234"  # a second path
     assert bench.call("UUID=ABCD-1234", *files, OTHERS=others)[0] == 0
 
 
