@@ -176,6 +176,22 @@ def peer(
         yield place, find_kernel_modules(place.path, held.abi), [place.path / "usr/lib/firmware"]
 
 
+def test_mkinitramfs_of_a_member_does_not_look_for_the_root_s_disk(
+    peer: tuple[chroot.Chroot, Modules, list[Path]],
+) -> None:
+    place, kernel, _ = peer
+    hooks = "usr/share/initramfs-tools/conf-hooks.d"
+    place.copy_in(ROOT / "failover/system" / hooks, f"/{hooks}")
+    policy, report = place.path / "etc/initramfs-tools/conf.d/driver-policy", place.path / hooks / "zz-report"
+    policy.write_text("MODULES=dep\n")  # by Debian's installer
+    report.write_text('echo "$MODULES" >>/modules-policy; exit\n')
+    make = f"mkinitramfs -o /none {kernel.version}"
+    place.run(["sh", "-ec", f"{make}; mkdir -p /run/ssi; touch /run/ssi/failover; {make}; rm /run/ssi/failover"])
+    policy.unlink()
+    report.unlink()
+    assert (place.path / "modules-policy").read_text() == "dep\nmost\n"
+
+
 def test_the_firmware_of_all_network_drivers_is_what_mkinitramfs_takes(
     peer: tuple[chroot.Chroot, Modules, list[Path]], tmp_path: Path
 ) -> None:

@@ -72,6 +72,16 @@ def find_root_device() -> str:
     return f"UUID={root['uuid']}"
 
 
+def require_shared_boot(root: Path) -> None:
+    """Raise Error if /boot is a filesystem of one node: each member copies its kernels from there, and whichever serves the root installs them."""
+    for entry in fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace")):
+        if entry.point.rstrip("/") == "/boot" and not entry.moves:
+            raise Error(
+                "/etc/fstab: /boot: a separate filesystem; expected it on the root, where each member finds its kernels",
+                hint="see README.hardmounts, What you need",
+            )
+
+
 def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
     """Yield a line for each disk's filesystem in /etc/fstab that no node mounts with root failover, and one for the init node's others."""
     text = (cluster.root / "etc/fstab").read_text(errors="replace")
@@ -272,15 +282,23 @@ def put_grub_aside(root: Path) -> None:
 
     The scripts of Debian's packages then leave GRUB alone, too, which would not find that disk below the members' root.
     """
+    _keep_one_grub(root)
     if (root / _GRUB).is_dir():
         (root / _GRUB).rename(root / _GRUB_ASIDE)
 
 
 def put_grub_back(root: Path) -> None:
     """Let the root's disk start a machine again; the engine must have ended."""
+    _keep_one_grub(root)
     if (root / _GRUB_ASIDE).is_dir():
         _replace_removed_kernels(root / _GRUB_ASIDE / "grub.cfg", root / "boot")
         (root / _GRUB_ASIDE).rename(root / _GRUB)
+
+
+def _keep_one_grub(root: Path) -> None:
+    """Remove the /boot/grub that each upgrade of GRUB makes, for its font. One with a menu is from a rescue system, and newer than ours."""
+    if (root / _GRUB).is_dir() and (root / _GRUB_ASIDE).is_dir():
+        shutil.rmtree(root / (_GRUB_ASIDE if (root / _GRUB / "grub.cfg").exists() else _GRUB))
 
 
 def _replace_removed_kernels(menu: Path, boot: Path) -> None:

@@ -56,6 +56,7 @@ class FailoverUpdate:
 
 def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say, *, dry: bool) -> FailoverUpdate:
     """Check that each member can take part, and return the change; Error names what one lacks."""
+    failover.require_shared_boot(cluster.root)
     members = failover_settings.list_members(cluster, settings)
     for node in members:
         if node.bootdev is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -219,6 +220,22 @@ def test_the_root_s_disk_starts_no_machine_until_root_failover_is_off(tmp_path: 
     for _ in range(2):
         failover.finish_removal(tmp_path)
         assert (tmp_path / "boot/grub/grub.cfg").read_text() == "a menu"
+
+
+@pytest.mark.parametrize("step", [failover.put_grub_aside, failover.put_grub_back])
+@pytest.mark.parametrize(("name", "menu"), [("unicode.pf2", "old"), ("grub.cfg", "new")], ids=["upgrade", "rescue"])
+def test_grub_s_directory_may_be_made_again_while_it_is_aside(
+    tmp_path: Path, step: Callable[[Path], None], name: str, menu: str
+) -> None:
+    grub = tmp_path / "boot/grub"
+    grub.mkdir(parents=True)
+    (grub / "grub.cfg").write_text("old")
+    failover.put_grub_aside(tmp_path)
+    grub.mkdir()
+    (grub / name).write_text("new")
+    step(tmp_path)
+    (kept,) = (tmp_path / "boot").iterdir()
+    assert ((kept / "grub.cfg").read_text(), kept == grub) == (menu, step is failover.put_grub_back)
 
 
 def test_the_root_s_disk_starts_the_newest_kernel_in_place_of_one_that_was_removed_meanwhile(tmp_path: Path) -> None:

@@ -123,6 +123,16 @@ def test_a_change_that_the_engine_cannot_follow_is_refused(
     assert machine_tree.picture(engine.root) == before
 
 
+def test_a_separate_boot_filesystem_is_refused(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (engine.root / "etc/fstab").write_text("UUID=1 /boot/efi vfat x-ssi.node=1\n")
+    assert call("ssi-failover update --dry-run", monkeypatch) == 0
+    (engine.root / "etc/fstab").write_text("UUID=1 /boot ext2 x-ssi.node=1\n")
+    assert call("ssi-failover update --dry-run", monkeypatch) == 1
+    assert "/boot: a separate filesystem" in capsys.readouterr().err
+
+
 def test_a_member_s_former_boot_device_is_named(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
