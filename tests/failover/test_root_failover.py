@@ -178,6 +178,7 @@ def test_a_node_is_up_again_when_its_agent_was_stopped_and_started(members: Memb
 def test_root_failover_is_switched_on(members: Members) -> None:
     members.needs("nodes")
     members.prepare_failover("/dev/vdb")
+    members.ok("ssi-chnode 2 --device /dev/vda1 2>&1 | grep 'which other nodes mount'")
     members.switch_failover_on()
     members.reached.add("on")
 
