@@ -1,4 +1,4 @@
-"""Power cuts, cut links, stopped engines and slow disks at random moments: nothing is lost, and two nodes never serve the root at once.
+"""Power cuts, cut links, stopped engines and slow disks at random moments: nothing is lost, no lock is given twice, and two nodes never serve the root at once.
 
 `inv fuzz failover` runs this test with more losses and a seed of its own.
 """
@@ -72,6 +72,7 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
         watch.wait_for_writers()
         for number in range(seed, seed + times):
             chance = random.Random(number)
+            watch.hold_locks()
             server = find_server(lab)
             victim = chance.choice([server, server, server, 3 - server, 3])
             loss = chance.choice(LOSSES[: 4 if victim != 3 else 3])

@@ -48,7 +48,7 @@ class Watch:
             file = self.locks[machine] = f"/held-{len(self.locks)}"
             machine.send(f"start exec 7>/{machine.name}; {_FLOCK} 7 && mv /{machine.name} {file} && ")
             machine.send(f"echo '<5>HOLDS' && {_TRY_LOCKS}\n")
-        self.until(lambda: all("] HOLDS" in machine.text for machine in self.locks), "a lock of each node")
+        self.until(lambda: all("] HOLDS" in each.text for each in self.locks if is_alive(each)), "a lock of each node")
 
     def list_former_holders(self) -> list[Machine]:
         """Return the machines whose lock of hold_locks() somebody else has got."""
