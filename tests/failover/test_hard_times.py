@@ -32,6 +32,11 @@ CHURN = (
     "mv /a$$ /b$$ || echo '<5>FAILED rename'; rm /b$$/file || echo '<5>FAILED unlink'; rmdir /b$$ || echo '<5>FAILED rmdir'; done; "
     "echo '<5>CALM' $$"
 )
+# The processes that wait for the root: whether each is the layer's, and its name.
+BLOCKED = (
+    'for stack in $(grep -ls " nfs_" /proc/[0-9]*/task/*/stack); do task=${stack%/*}; whose=system; '
+    '[ "$(readlink $task/ns/mnt)" != "$(readlink /proc/self/ns/mnt)" ] || whose=layer; echo "<5>BLOCKED $whose $(cat $task/comm)"; done'
+)
 # One program takes memory until the kernel kills it; the other writes through this node's own NFS server, which needs memory for that.
 HOGS = ("tail /dev/zero; sleep 5", "dd if=/dev/zero of=/large bs=1M count=30 conv=fsync")
 
@@ -95,12 +100,14 @@ def test_the_engine_works_while_nobody_serves_the_root_for_five_minutes(lab: Lab
     role = "crm_resource --resource root --meta --set-parameter target-role --parameter-value"
     server = lab.machines[find_server(lab)]
     # In one line: nothing on the root can be started meanwhile.
-    steps = f"{role} Stopped && sleep {FROZEN_S} && crm_mon --one-shot | grep Online && {role} Started"
+    steps = f"{role} Stopped && sleep {FROZEN_S} && {BLOCKED} && crm_mon --one-shot | grep Online && {role} Started"
     count = server.text.count("has left the root")
     server.send(f"start /in-layer sh -c '{steps}'\n")
     wait_for_more(server, "has left the root", count)
     expect_no_reset(lab, FROZEN_S)
     server.wait(r"Online: \[ node1 node2 node3 \]", PATIENCE_S)
+    # Whoever has touched the root since then still waits for it.
+    assert set(re.findall(r"\] BLOCKED (\w+)", server.text)) == {"system"}, server.log
     wait_for_writers(lab)
 
 
