@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
-    configuration,
     disk_login,
     failover_settings,
     fstab,
@@ -22,6 +21,7 @@ from openssi.cluster import (
     moved_filesystems,
     power_control,
     remote_commands,
+    root_disk_boot,
     services,
 )
 from openssi.cluster.changes import Change, FileChange, LinkChange, apply_changes
@@ -31,17 +31,14 @@ from openssi.cluster.failover_settings import LAYER, FailoverSettings
 from openssi.cluster.first_node_plan import chrony_node_text, chrony_server_text
 from openssi.cluster.fstab import FstabEntry
 from openssi.cluster.journal import Journal
-from openssi.cluster.node_directories import INTERCONNECT_NOTE
 from openssi.cluster.witness_keys import WITNESS_KEYS
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.toml_edits import keep_comments
 from openssi.initrd import codecs, cpio, failover_layer, installed_images
-from openssi.netboot.kernel_images import kernel_version_key
 
 CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
-_GRUB, _GRUB_ASIDE = Path("boot/grub"), Path("boot/grub-without-failover")
 _DRIVERS = "/usr/lib/openssi/failover-drivers"
 _RESERVER = "/usr/share/openssi/failover/layer/usr/sbin/fence_disk"
 MIRROR_DRIVER = "drbd usermode_helper=/lib/failover/mirror"  # the kernel calls it when the other copy is lost
@@ -251,22 +248,6 @@ def make_images(root: Path) -> None:
             )
 
 
-def has_own_network(root: Path, number: int) -> bool:
-    """Return True if node ``number`` can start from the root's disk: Debian configures its network then, not our boot image."""
-    path = configuration.node_directory(root, number) / "etc/network/interfaces"
-    return not path.exists() or INTERCONNECT_NOTE not in path.read_text(errors="replace")
-
-
-def require_own_network(cluster: Cluster) -> None:
-    """Raise Error unless the init node has_own_network()."""
-    if not has_own_network(cluster.root, cluster.init_node.number):
-        first = next((number for number in cluster.root_capable if has_own_network(cluster.root, number)), "N")
-        raise Error(
-            f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot start it from the root's disk",
-            hint=f"ssi-failover move {first} first",
-        )
-
-
 def keep_card(cluster: Cluster) -> None:
     """Let this node, which serves the root without the HA layer, answer on the interconnect until it is off.
 
@@ -277,48 +258,11 @@ def keep_card(cluster: Cluster) -> None:
         files.write_file(cluster.root / "run/ssi/networking", f"EXCLUDE_INTERFACES={card.name}\n")
 
 
-def put_grub_aside(root: Path) -> None:
-    """Let the root's disk start no machine any more: two that mount it would destroy it.
-
-    The scripts of Debian's packages then leave GRUB alone, too, which would not find that disk below the members' root.
-    """
-    _keep_one_grub(root)
-    if (root / _GRUB).is_dir():
-        (root / _GRUB).rename(root / _GRUB_ASIDE)
-
-
-def put_grub_back(root: Path) -> None:
-    """Let the root's disk start a machine again; the engine must have ended."""
-    _keep_one_grub(root)
-    if (root / _GRUB_ASIDE).is_dir():
-        _replace_removed_kernels(root / _GRUB_ASIDE / "grub.cfg", root / "boot")
-        (root / _GRUB_ASIDE).rename(root / _GRUB)
-
-
-def _keep_one_grub(root: Path) -> None:
-    """Remove the /boot/grub that each upgrade of GRUB makes, for its font. One with a menu is from a rescue system, and newer than ours."""
-    if (root / _GRUB).is_dir() and (root / _GRUB_ASIDE).is_dir():
-        shutil.rmtree(root / (_GRUB_ASIDE if (root / _GRUB / "grub.cfg").exists() else _GRUB))
-
-
-def _replace_removed_kernels(menu: Path, boot: Path) -> None:
-    """Let each entry whose kernel is gone start the newest one. update-grub cannot do that while the root is on NFS."""
-    versions = (path.name.removeprefix("vmlinuz-") for path in boot.glob("vmlinuz-*"))
-    installed = sorted((name for name in versions if (boot / f"initrd.img-{name}").exists()), key=kernel_version_key)
-    if not installed or not menu.exists():
-        return
-    old = text = menu.read_bytes()
-    for version in set(re.findall(rb"/vmlinuz-(\S+)", old)) - {name.encode() for name in installed}:
-        text = re.sub(rb"(?<=[- ])%s(?![\w.+~-])" % re.escape(version), installed[-1].encode(), text)
-    if text != old:
-        files.write_file(menu, text, mode=menu.stat().st_mode & 0o777)
-
-
 def finish_removal(root: Path) -> None:
-    """Remove what the nodes need as long as the HA layer serves them, and put_grub_back()."""
+    """Remove what the nodes need as long as the HA layer serves them, and let the root's disk start a machine again."""
     for name in (moved_filesystems.LIST, _CHRONY.format("init"), _CHRONY.format("node")):
         (root / name).unlink(missing_ok=True)
-    put_grub_back(root)
+    root_disk_boot.put_grub_back(root)
 
 
 def remove_configuration(root: Path) -> None:

@@ -19,6 +19,7 @@ from openssi.cluster import (
     power_control,
     remote_commands,
     root_copies,
+    root_disk_boot,
 )
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -100,7 +101,7 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
             f"node {_join(waiting)}: new members wait for its boot device, or for its --no-failover and ssi-failover update"
         )
         return None
-    can_start = any(node.initnode and failover.has_own_network(cluster.root, node.number) for node in nodes)
+    can_start = any(node.initnode and root_disk_boot.has_own_network(cluster.root, node.number) for node in nodes)
     for number, right in sorted(before - after):
         if right == "serves" and not can_start:
             raise Error(
@@ -147,7 +148,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
             say(f"node {node.number}: {line}")
     if update.running:
         _dismiss_former_members(update, update.running, say, warn)
-    failover.put_grub_aside(root)
+    root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)
     names = _join(node.number for node in update.members)
     if update.running and not update.restart_reason:

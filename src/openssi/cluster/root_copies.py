@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 
 from openssi.cluster import moved_filesystems, remote_commands, root_conversion
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover import has_own_network
 from openssi.cluster.failover_settings import (
     IN_LAYER,
     INTERNAL,
@@ -18,6 +17,7 @@ from openssi.cluster.failover_settings import (
     FailoverSettings,
     is_member,
 )
+from openssi.cluster.root_disk_boot import has_own_network
 from openssi.core import run
 from openssi.core.errors import Error
 

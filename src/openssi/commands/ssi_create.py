@@ -23,9 +23,9 @@ from openssi.cluster import (
 )
 from openssi.cluster.answers import Answers, CheckedAnswers
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover import require_own_network
 from openssi.cluster.interfaces import Interface
 from openssi.cluster.journal import Journal
+from openssi.cluster.root_disk_boot import require_own_network
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run

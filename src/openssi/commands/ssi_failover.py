@@ -21,6 +21,7 @@ from openssi.cluster import (
     remote_commands,
     root_conversion,
     root_copies,
+    root_disk_boot,
     witness_keys,
 )
 from openssi.cluster.configuration import Cluster
@@ -248,7 +249,7 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
 
 
 def _switch_off(cluster: Cluster, *, dry: bool) -> int:
-    failover.require_own_network(cluster)
+    root_disk_boot.require_own_network(cluster)
     if dry:
         print("! nodes boot without the HA layer, the init node from the root's disk")
         return 0

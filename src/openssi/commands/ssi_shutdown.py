@@ -22,6 +22,7 @@ from openssi.cluster import (
     node_sets,
     parallel_commands,
     remote_commands,
+    root_disk_boot,
 )
 from openssi.cluster.cluster_view import acting_init_node
 from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
@@ -108,12 +109,12 @@ def main(argv: Sequence[str]) -> int:
     if [first] in steps and failover_settings.is_member(root):
         off = failover_settings.read_failover_settings(root) is None  # from the next start on
         if off:
-            failover.require_own_network(cluster)  # the root may have moved since
+            root_disk_boot.require_own_network(cluster)  # the root may have moved since
         for line in failover_engine.end_takeovers(living_numbers):
             print_warning(line)
         force = True
         if off:
-            failover.put_grub_back(root)  # at once: the power may fail
+            root_disk_boot.put_grub_back(root)  # at once: the power may fail
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:
