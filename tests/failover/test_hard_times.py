@@ -34,7 +34,7 @@ CHURN = (
 )
 # The processes that wait for the root: whether each is the layer's, and its name.
 BLOCKED = (
-    'for stack in $(grep -ls " nfs_" /proc/[0-9]*/task/*/stack); do task=${stack%/*}; whose=system; '
+    'for stack in $(grep -ls " nfs4\\?_" /proc/[0-9]*/task/*/stack); do task=${stack%/*}; whose=system; '
     '[ "$(readlink $task/ns/mnt)" != "$(readlink /proc/self/ns/mnt)" ] || whose=layer; echo "<5>BLOCKED $whose $(cat $task/comm)"; done'
 )
 # One program takes memory until the kernel kills it; the other writes through this node's own NFS server, which needs memory for that.
