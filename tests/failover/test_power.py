@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
-from support.management_board import PASSWORD, USER, started_board
+from support.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
 from support.tools import needs
 from support.waiting import eventually
 
@@ -21,19 +21,25 @@ from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.boot
 
+BOARDS = {"ipmi": (started_board, "10.0.2.2:{}"), "redfish": (started_redfish_board, f"https://10.0.2.2:{{}}{SYSTEM}")}
 
+
+@pytest.mark.parametrize("kind", BOARDS)
 def test_a_node_that_hangs_is_switched_off_and_another_one_takes_the_root_over(
-    project: Project, root: Path, cache: Path, tmp_path: Path
+    project: Project, root: Path, cache: Path, tmp_path: Path, kind: str
 ) -> None:
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     # Its watchdog, which hangs with it, would let the others wait for two minutes.
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=10000, watchdog_s=60)
+    start, address = BOARDS[kind]
     with ExitStack() as stack:
         debian = stack.enter_context(chroot.Chroot(package_chroot.machine_base(root, cache)))
-        boards = {name: stack.enter_context(started_board(debian, name)) for name in ("node1", "node2")}
+        boards = {name: stack.enter_context(start(debian, name)) for name in ("node1", "node2")}
         lab = stack.enter_context(Lab(tmp_path, tmp_path, nice=-10))
         disk = small_members.make_root(project, debian.path, tmp_path)
-        lines = "".join(f"{name[-1]} ipmi 10.0.2.2:{board.port} {USER} {PASSWORD}\n" for name, board in boards.items())
+        lines = "".join(
+            f"{name[-1]} {kind} {address.format(board.port)} {USER} {PASSWORD}\n" for name, board in boards.items()
+        )
         members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}, boards=lines)
 
         def hang(machine: Machine) -> None:

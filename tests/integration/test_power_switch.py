@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
-import bcrypt
 import pytest
 from support import package_chroot
-from support.management_board import PASSWORD, USER, started_board
-from support.servers import listening
+from support.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
 from support.tools import ROOT, needs
 
 from openssi_build.upstream.chroot import Chroot
 
 AGENT = ROOT / "failover/layer/usr/sbin/fence_power"
-_SYSTEM = "da69abcc-dae0-4913-9a7b-d344043097c0"
 
 
 @pytest.fixture(scope="module")
@@ -54,29 +49,11 @@ def test_a_node_is_switched_off_by_ipmi(debian: Chroot) -> None:
         assert board.orders == ["off", "off", "off", "on"]
 
 
-@contextmanager
-def redfish_board(directory: Path, password: str) -> Iterator[str]:
-    """Run a board with one system, which is on; yield the URL of that."""
-    users, settings = directory / "users", directory / "settings"
-    users.write_text(f"admin:{bcrypt.hashpw(password.encode(), bcrypt.gensalt(4)).decode()}\n")
-    system = {"uuid": _SYSTEM, "name": "node2", "power_state": "On", "nics": []}
-    settings.write_text(
-        f"SUSHY_EMULATOR_AUTH_FILE = {str(users)!r}\nSUSHY_EMULATOR_STATE_DIR = {str(directory)!r}\n"
-        f"SUSHY_EMULATOR_FAKE_SYSTEMS = [{system!r}]\n"
-    )
-    program = Path(sys.executable).parent / "sushy-emulator"
-
-    def command(port: int) -> list[str | Path]:
-        return [program, "--config", settings, "--fake", "--interface", "127.0.0.1", "--port", str(port)]
-
-    with listening(command, "Running on http", directory / "log") as port:
-        yield f"http://127.0.0.1:{port}/redfish/v1/Systems/{_SYSTEM}"
-
-
-@pytest.mark.parametrize("password", ["secret", 'sec"re\\t'])
-def test_a_node_is_switched_off_by_redfish(debian: Chroot, tmp_path: Path, password: str) -> None:
-    with redfish_board(tmp_path, password) as url:
-        expect_switching(debian, f"2 redfish {url} admin {password}\n")
+@pytest.mark.parametrize(("password", "end"), [("secret", ""), ('sec"re\\t', "/")])
+def test_a_node_is_switched_off_by_redfish(debian: Chroot, password: str, end: str) -> None:
+    with started_redfish_board(debian, f"redfish{len(end)}", password) as board:
+        expect_switching(debian, f"2 redfish https://127.0.0.1:{board.port}{SYSTEM}{end} {USER} {password}\n")
+        assert board.orders == ["off"]
 
 
 def test_a_node_is_switched_off_by_a_command(debian: Chroot) -> None:

@@ -56,15 +56,24 @@ def read_boards(root: Path) -> list[Board]:
             raise Error(
                 f"{path}:{at}: {words[0]}: expected an IPv4 address: no name can be asked for while there is no root"
             )
+        # Without a scheme, curl would send the password unencrypted.
+        if kind in _PROGRAMS and words[0].startswith("http") != (kind == "redfish"):
+            raise Error(
+                f"{path}:{at}: {words[0]}: expected {'https://ADDRESS/…' if kind == 'redfish' else 'ADDRESS[:PORT]'}"
+            )
         boards[int(number)] = Board(int(number), kind, tuple(words))
     return [boards[number] for number in sorted(boards)]
 
 
 def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
-    """Raise Error unless each of the ``members`` can ask each of the ``boards`` whether its node is on."""
+    """Raise Error unless each of the ``members`` can ask each of the ``boards`` whether its node is on.
+
+    None asks its own: the engine does not, and a board that shares a port with its machine is out of reach from there.
+    """
     for board in boards:
+        others = [number for number in members if number != board.node]
         for answer in parallel_commands.run_on_nodes(
-            members, [AGENT, "status", str(board.node)], timeout=run.PATIENCE_S
+            others, [AGENT, "status", str(board.node)], timeout=run.PATIENCE_S
         ):
             if answer.status != 0:
                 text = answer.output.decode(errors="replace").strip() or f"no answer of {board.kind} {board.words[0]}"

@@ -48,6 +48,8 @@ def test_each_line_names_a_board_and_the_program_that_switches_it(tmp_path: Path
         ("\n1 ilo 10.9.0.1 admin secret\n", ":2: expected"),
         ("1 ipmi board1 admin secret\n", "board1: expected an IPv4 address"),
         ("1 redfish https://board1/redfish/v1/Systems/1 admin secret\n", "expected an IPv4 address"),
+        ("1 redfish 10.9.0.1/redfish/v1/Systems/1 admin secret\n", "expected https://"),
+        ("1 ipmi https://10.9.0.1 admin secret\n", r"expected ADDRESS\[:PORT"),
         ("earth command /bin/switch\n", "earth: expected the number"),
         ("1 command /a\n1 command /b\n", ":2: 1: expected the number of a node, once each"),
     ],
