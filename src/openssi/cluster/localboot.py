@@ -18,6 +18,7 @@ from openssi.cluster import (
 )
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
+from openssi.cluster.root_disk_boot import has_own_network
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
@@ -110,9 +111,29 @@ def list_shared_filesystems(cluster: Cluster, node: Node) -> list[str]:
     return sorted(names)
 
 
+def list_root_names(cluster: Cluster, node: Node) -> list[str]:
+    """Return the names, UUID=… or the like, of the partition that ``node`` may see and from which the first node starts without root failover."""
+    settings = failover_settings.read_failover_settings(cluster.root)
+    if settings is None:
+        entries = fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / "etc/fstab"))
+        return [entry.device.replace('"', "") for entry in entries if entry.point == "/" and "=" in entry.device]
+    if not settings.copies:
+        return [settings.device]
+    own = [copy.disk for copy in settings.copies if copy.node == node.number and not copy.filesystem]
+    return own if has_own_network(cluster.root, node.number) else []
+
+
 def _make_bootable(cluster: Cluster, node: Node, words: list[str]) -> list[str]:
     shared = " ".join(list_shared_filesystems(cluster, node))
-    command = ["env", f"SHARED={shared}", *loader_variables(host_architecture()), _PROGRAM, *words]
+    names = " ".join(list_root_names(cluster, node))
+    command = [
+        "env",
+        f"SHARED={shared}",
+        f"ROOT_NAMES={names}",
+        *loader_variables(host_architecture()),
+        _PROGRAM,
+        *words,
+    ]
     return remote_commands.ask_node(node.number, command, program=_PROGRAM)
 
 

@@ -26,7 +26,7 @@ BIOS_GRUB = "usr/lib/grub/i386-pc"
 
 # The programs that ask or change a device; the device's filesystem is the directory $DISK.
 STUBS = {
-    "findfs": '[ "$1" = UUID=ABCD-1234 ] && echo /dev/sda1',
+    "findfs": "case $1 in UUID=ABCD-1234) echo /dev/sda1 ;; LABEL=root) echo /dev/sda2 ;; *) exit 1 ;; esac",
     "lsblk": 'case $5 in /dev/sda[12]) echo sda ;; /dev/sda) ;; KNAME,*,UUID) echo "/dev/sda1 part 0x5 a ABCD-1234$OTHERS" ;; *) exit 32 ;; esac',
     "blkid": '[ -z "$(eval echo "\\$$3")" ] || eval echo "\\$$3"',
     "findmnt": 'echo "${ROOT_SOURCE:-10.0.0.254:/}"',
@@ -132,9 +132,12 @@ def test_a_filesystem_of_another_node_is_not_even_mounted(bench: Bench, name: st
     assert bench.call("--check", "/dev/sda1", SHARED="UUID=1 LABEL=home") == (0, ["ABCD-1234"])
 
 
-def test_the_boot_record_that_starts_debian_from_the_root_s_disk_is_kept(bench: Bench) -> None:
-    status, (line,) = bench.call("--check", "/dev/sda1", filesystem="ext4", kind=LINUX, ROOT_SOURCE="/dev/sda2")
-    assert status == 1 and "take another disk" in line
+def test_the_boot_record_that_starts_debian_from_the_root_s_disk_is_kept(bench: Bench, files: list[Path]) -> None:
+    for words in (["--check", "/dev/sda1"], ["/dev/sda1", *map(str, files)]):
+        for more in ({"ROOT_SOURCE": "/dev/sda2"}, {"ROOT_NAMES": "UUID=elsewhere LABEL=root"}):
+            status, (line,) = bench.call(*words, filesystem="ext4", kind=LINUX, **more)
+            assert status == 1 and "take another disk" in line
+    assert bench.call("--check", "/dev/sda1", filesystem="ext4", kind=LINUX, ROOT_NAMES="UUID=elsewhere")[0] == 0
     bench.uefi()
     assert bench.call("--check", "/dev/sda1", ROOT_SOURCE="/dev/sda2") == (0, ["ABCD-1234"])
 

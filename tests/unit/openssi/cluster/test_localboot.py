@@ -11,6 +11,7 @@ from support import clusters
 from openssi.cluster import fstab, health, localboot, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster, ClusterSettings
+from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.remote_commands import UNREACHED, NodeResult
 from openssi.commands import ssi_swap, ssi_timesync
 from openssi.core.errors import Error
@@ -134,3 +135,31 @@ def test_the_filesystems_of_other_nodes_are_known_by_fstab_and_by_root_failover(
     )
     (cluster.root / "cluster/etc/failover.toml").write_text('device = "UUID=e"\nwitnesses = [3]\n')
     assert localboot.list_shared_filesystems(cluster, cluster.node(2)) == ["LABEL=root", "UUID=a", "UUID=b", "UUID=e"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "number", "names"),
+    [
+        (None, 2, "UUID=r"),
+        (FailoverSettings("UUID=e"), 2, "UUID=e"),
+        (FailoverSettings("UUID=e", copies=(Copy(1, "PARTUUID=a"), Copy(2, "PARTUUID=b"))), 1, "PARTUUID=a"),
+        (FailoverSettings("UUID=e", copies=(Copy(1, "PARTUUID=a"), Copy(2, "PARTUUID=b"))), 2, ""),
+    ],
+)
+def test_a_node_is_told_what_it_must_not_mount_and_whose_boot_record_stays(
+    settings: FailoverSettings | None,
+    number: int,
+    names: str,
+    failover_cluster: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def answer(_: int, argv: list[str], **__: object) -> list[str]:
+        assert f"ROOT_NAMES={names}" in argv
+        assert any(word.startswith("SHARED=") and "UUID=r" in word for word in argv)
+        return ["ABCD-1234"]
+
+    (failover_cluster.root / "etc/fstab").write_text("UUID=r / ext4 x-ssi.node=1\n")
+    if settings:
+        (failover_cluster.root / "cluster/etc/failover.toml").write_text(settings.text)
+    monkeypatch.setattr(remote_commands, "ask_node", answer)
+    localboot.stable_device_name(failover_cluster, failover_cluster.node(number), "/dev/sda1")
