@@ -71,12 +71,14 @@ def find_root_device() -> str:
 
 def require_shared_boot(root: Path) -> None:
     """Raise Error if /boot is a filesystem of one node: each member copies its kernels from there, and whichever serves the root installs them."""
-    for entry in fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace")):
-        if entry.point.rstrip("/") == "/boot" and not entry.moves:
-            raise Error(
-                "/etc/fstab: /boot: a separate filesystem; expected it on the root, where each member finds its kernels",
-                hint="see README.hardmounts, What you need",
-            )
+    entries = fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace"))
+    moves = [entry.moves for entry in entries if entry.point.rstrip("/") == "/boot"]
+    # While one is still mounted, GRUB is installed there.
+    if not all(moves) or (not moves and (root / "boot").is_mount()):
+        raise Error(
+            "/boot: a separate filesystem; expected it on the root, where each member finds its kernels",
+            hint="see README.hardmounts, What you need",
+        )
 
 
 def list_lost_mounts(cluster: Cluster) -> Iterator[str]:

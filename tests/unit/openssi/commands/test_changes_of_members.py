@@ -130,7 +130,10 @@ def test_a_separate_boot_filesystem_is_refused(
     assert call("ssi-failover update --dry-run", monkeypatch) == 0
     (engine.root / "etc/fstab").write_text("UUID=1 /boot ext2 x-ssi.node=1\n")
     assert call("ssi-failover update --dry-run", monkeypatch) == 1
-    assert "/boot: a separate filesystem" in capsys.readouterr().err
+    (engine.root / "etc/fstab").write_text("")
+    monkeypatch.setattr(Path, "is_mount", lambda path: path.name == "boot")
+    assert call("ssi-failover update --dry-run", monkeypatch) == 1
+    assert capsys.readouterr().err.count("/boot: a separate filesystem") == 2
 
 
 def test_a_member_s_former_boot_device_is_named(
