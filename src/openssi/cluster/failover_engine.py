@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from openssi.cluster import parallel_commands, power_control
+from openssi.cluster import parallel_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, find_layer_root
 from openssi.core import run
@@ -17,7 +16,6 @@ from openssi.core.errors import Error
 
 _ENDED = "engine-ended"  # by /lib/failover/stop
 _UNFENCED, _SWITCHED_OFF = "unfenced.{}", "switched-off.{}"  # see fence_manual
-_LOST_S = 60.0  # corosync's longest time until it takes a node for lost
 
 
 @dataclass(frozen=True)
@@ -154,26 +152,6 @@ def set_standby(able: Collection[int], node: Node, standby: bool, *, dry: bool =
     return text
 
 
-def fence_node(node: Node, *, dry: bool = False) -> str:
-    """Let the engine switch ``node`` off and on as it does when that has failed; return how long it was unsure, to print."""
-    if any(member.serves and member.number == node.number for member in query_engine()):
-        raise Error(f"node {node.number}: serves the root", hint="ssi-failover move first")
-    if dry:
-        return f"would reset node {node.number}"
-    start = time.monotonic()
-    before = _read_presence(node)
-    run.run([IN_LAYER, "stonith_admin", "--reboot", f"node{node.number}", "--timeout", "300"], timeout=run.PATIENCE_S)
-    seconds = time.monotonic() - start
-    while b"joined" in before and _read_presence(node) == before:
-        if time.monotonic() - start > seconds + _LOST_S:
-            raise Error(
-                f"node {node.number}: still runs, though the engine has fenced it",
-                hint=f"/{power_control.BOARDS}: does its line name the board of another node?",
-            )
-        time.sleep(0.5)
-    return f"node {node.number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
-
-
 def _flag_file(root: Path, name: str) -> Path:
     return find_layer_root(root) / "var/run" / name
 
@@ -192,14 +170,6 @@ def confirm_switched_off(root: Path, number: int, *, dry: bool = False) -> str:
     if not dry:
         _flag_file(root, _UNFENCED.format(number)).rename(_flag_file(root, _SWITCHED_OFF.format(number)))
     return f"node {number} {'would count' if dry else 'counts'} as switched off"
-
-
-def _read_presence(node: Node) -> bytes:
-    """Return whether corosync sees ``node``, and how often it has joined."""
-    keys = [f"runtime.members.{node.number}.{key}" for key in ("status", "join_count")]
-    return b"".join(
-        run.run_status([IN_LAYER, "corosync-cmapctl", "-g", key], timeout=run.PATIENCE_S)[1] for key in keys
-    )
 
 
 def have_takeovers_ended() -> bool:

@@ -1,24 +1,29 @@
-"""A node's fence is tried before root failover is on, without the engine: its management board, or else its watchdog, resets it."""
+"""A node's fence is tried: before root failover is on its management board or its watchdog resets it, and afterwards the engine."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from openssi.cluster import (
     configuration,
     engine_members,
     failover,
+    failover_engine,
     failover_settings,
     membership,
     power_control,
     remote_commands,
 )
 from openssi.cluster.configuration import Cluster
+from openssi.cluster.failover_settings import IN_LAYER
+from openssi.core import run
 from openssi.core.errors import Error
 
 _NOTICED_S = 90.0  # until membership has surely missed a node
+_LOST_S = 150.0  # corosync takes a node for lost after 2.2 tokens, of up to 60 s
 _BOOT_S = 1200.0
+_BOARD_HINT = f"/{power_control.BOARDS}: may its user switch the power, and is it the board of this node?"
 _WATCHDOG_S = failover_settings.FailoverSettings.watchdog_s
 # The watchdog gets as long as the engine would wait for it. Then V asks it to stop, or it might reset the node later.
 # ipmi_watchdog starts at the first write only.
@@ -45,8 +50,9 @@ def try_fence(
         return
     say(f"node {number}: resetting it by its {fence}")
     if has_board:
-        hint = f"/{power_control.BOARDS}: may its user switch the power, and is it the board of this node?"
-        _cycle_power(cluster.init_node.number, number, hint)
+        hint = _BOARD_HINT
+        _sync(cluster, number)
+        _cycle_power(cluster.init_node.number, number)
     else:
         hint = f"does another program use the watchdog, does the firmware allow it, and can it count {_WATCHDOG_S} s?"
         remote_commands.ask_node(number, ["sh", "-c", _STARVE_WATCHDOG], hint=hint)
@@ -61,22 +67,80 @@ def try_fence(
     say(f"node {number}: was reset by its {fence}")
 
 
-def _cycle_power(server: int, number: int, hint: str) -> None:
-    for node in (number, server):  # by mistake, the board may be that of the server
+def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str:
+    """Let the engine on this node fence node ``number`` as if that had failed; return how long it took, to print.
+
+    Error if the node runs on, or another one is lost. For a board we call the engine's agent ourselves: the engine would go on to the next
+    fence, or make a node that still runs reset itself, and so hide a board that refuses, or that of another machine.
+    """
+    members = {member.number: member for member in failover_engine.query_engine()}
+    if number not in members or not members[number].online:
+        raise Error(f"node {number}: expected a member that is ready", hint="ssi-failover")
+    if members[number].serves:
+        raise Error(f"node {number}: serves the root", hint="ssi-failover move first")
+    if number == configuration.this_node_number(cluster.root):
+        raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
+    if dry:
+        return f"would reset node {number}"
+    if any(board.node == number for board in power_control.read_boards(cluster.root)):
+        argv, hint = ["fence_power", "reboot", str(number)], _BOARD_HINT
+    else:
+        argv, hint = ["stonith_admin", "--reboot", f"node{number}", "--timeout", "300"], "does its watchdog work?"
+    _sync(cluster, number)
+    before = {other: _read_presence(other) for other in members if members[other].online}
+    start = time.monotonic()
+    if run.run_status([IN_LAYER, *argv], timeout=run.PATIENCE_S)[0] != 0:
+        raise Error(f"node {number}: not fenced: {argv[0]} has failed", hint=hint)
+    seconds = time.monotonic() - start
+    lost = _wait_for_loss(before)
+    if others := lost - {number}:
+        raise Error(f"node {min(others)}: was lost when node {number} was fenced", hint=hint)
+    if not lost:
+        raise Error(f"node {number}: still runs, though it counts as fenced", hint=hint)
+    return f"node {number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
+
+
+def _wait_for_loss(before: Mapping[int, bytes]) -> set[int]:
+    """Return the first nodes whose _read_presence() is another than ``before``; none if all stay."""
+    end = time.monotonic() + _LOST_S
+    while True:
+        lost = {number for number, presence in before.items() if _read_presence(number) != presence}
+        if lost or time.monotonic() >= end:
+            return lost
+        time.sleep(0.5)
+
+
+def _read_presence(number: int) -> bytes:
+    """Return whether corosync sees node ``number``, and how often it has joined."""
+    keys = [f"runtime.members.{number}.{key}" for key in ("status", "join_count")]
+    return b"".join(
+        run.run_status([IN_LAYER, "corosync-cmapctl", "-g", key], timeout=run.PATIENCE_S)[1] for key in keys
+    )
+
+
+def _sync(cluster: Cluster, number: int) -> None:
+    for node in (number, cluster.init_node.number):  # by mistake, the board may be that of the server
         remote_commands.ask_node(node, ["sync"])
+
+
+def _cycle_power(server: int, number: int) -> None:
     try:
-        remote_commands.ask_node(server, [power_control.AGENT, "off", str(number)], hint=hint)
+        remote_commands.ask_node(server, [power_control.AGENT, "off", str(number)], hint=_BOARD_HINT)
     finally:
-        remote_commands.ask_node(server, [power_control.AGENT, "on", str(number)], hint=hint)
+        remote_commands.ask_node(server, [power_control.AGENT, "on", str(number)], hint=_BOARD_HINT)
 
 
 def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], warn: Callable[[str], None]) -> bool:
-    """Return True if node ``number`` has a management board; Error if that does not answer, or a watchdog is missing."""
+    """Return True if node ``number`` has a management board; Error if that does not answer, or it has no watchdog either."""
     boards = [board for board in power_control.read_boards(cluster.root) if board.node == number]
-    if len(cluster.nodes) > 2 or not boards:  # two nodes with boards need none
+    try:
         say(f"node {number}: has a watchdog: {' '.join(failover.ask_drivers(number, ['watchdog'], warn))}")
-    if boards:
-        askers = [node.number for node in cluster.nodes if node.initnode or node.number == number]
+    except Error as problem:
+        if not boards:
+            raise
+        if len(cluster.nodes) > 2:
+            warn(f"{problem}; only two members without a witness need none")
+    if boards and (askers := [other for other in cluster.root_capable if other != number]):
         power_control.check_boards(askers, boards)
         say(f"node {number}: its management board answers node {', '.join(map(str, askers))}")
     return bool(boards)

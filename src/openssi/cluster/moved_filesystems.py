@@ -58,6 +58,17 @@ def list_moved(
     return [replace(entry, device=volumes.get(entry.device, entry.device)) for entry in entries]
 
 
+def require_init_node_first(cluster: Cluster) -> None:
+    """Raise Error for a line whose filesystem another node would mount without root failover: the rest would see an empty directory."""
+    first = str(cluster.init_node.number)
+    for entry in read_lines(cluster):
+        if (entry.nodes or first).split(":")[0] != first:
+            raise Error(
+                f"/etc/fstab: {entry.point}: expected node {first} first in {fstab.OPTION}",
+                hint="without root failover, the first one mounts it",
+            )
+
+
 def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str:
     nodes = ":".join(map(str, able))
     if not entry.device.startswith(("UUID=", "LABEL=")):

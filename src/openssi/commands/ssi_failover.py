@@ -18,6 +18,7 @@ from openssi.cluster import (
     failover_update,
     fence_trial,
     localboot,
+    moved_filesystems,
     remote_commands,
     root_conversion,
     root_copies,
@@ -132,8 +133,9 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
             node = cluster.find(options.node)
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
                 raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
+            _require_layer(cluster)
             engine_votes.require_majority_without(cluster.root, [node.number], "ssi-failover")
-            print(failover_engine.fence_node(node, dry=options.dry_run))
+            print(fence_trial.try_engine_fence(cluster, node.number, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
 
@@ -169,12 +171,16 @@ def _require_other_copy(cluster: Cluster) -> None:
         raise Error(f"the other copy of the root cannot be served: {other}", hint="see README.drbd")
 
 
-def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool) -> int:
+def _require_layer(cluster: Cluster) -> None:
     if not failover_settings.is_member(cluster.root):
         raise Error(
             "this node did not boot with the HA layer",
             hint=f"ask on node {cluster.init_node.number}; after ssi-failover on, restart the cluster: ssi-shutdown -r",
         )
+
+
+def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool) -> int:
+    _require_layer(cluster)
     state = failover_state.query_failover_state(settings)
     status = 0 if state.server else 1
     if as_json:
@@ -250,6 +256,7 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
 
 def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     root_disk_boot.require_own_network(cluster)
+    moved_filesystems.require_init_node_first(cluster)
     if dry:
         print("! nodes boot without the HA layer, the init node from the root's disk")
         return 0
@@ -257,10 +264,16 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     devices = _remove(cluster)
     for number in sorted(members.intersection(devices.absent)):
         print_warning(f"node {number}: {failover_update.STILL_HAS_ENGINE}")
+    first = cluster.init_node
     print(
-        "root failover ends with the next restart of the cluster, ssi-shutdown -r: "
-        f"start node {cluster.init_node.number} from the root's disk, and no other"
+        "root failover ends with the next restart of the cluster; do it now, ssi-shutdown -r: "
+        f"start node {first.number} from the root's disk, and no other"
     )
+    if first.bootdev:
+        print(
+            f"its boot device {first.bootdev} keeps the engine and its keys: unless you switch root failover on again, "
+            f"erase it after the restart, and run ssi-chnode {first.number} --device none"
+        )
     devices.require_written()
     return 0
 

@@ -253,19 +253,6 @@ def test_the_end_of_the_engine_goes_on_where_one_member_does_not_answer(monkeypa
     assert failover_engine.end_takeovers([1, 2, 5]) == ["node 2: the HA engine does not stop: exit status 1"]
 
 
-def test_a_board_of_another_node_is_found_by_the_test_of_fencing(
-    monkeypatch: pytest.MonkeyPatch, cluster: Cluster
-) -> None:
-    monkeypatch.setattr(failover_engine, "query_engine", list)
-    monkeypatch.setattr(failover_engine, "_LOST_S", 0.0)
-    monkeypatch.setattr(run, "run", lambda *_, **__: None)
-    counts = iter([b"joined", b"1", b"joined", b"1", b"joined", b"1", b"joined", b"2"])
-    monkeypatch.setattr(run, "run_status", lambda *_, **__: (0, next(counts), b""))
-    with pytest.raises(Error, match="node 2: still runs, though"):
-        failover_engine.fence_node(cluster.find("2"))
-    assert "was fenced" in failover_engine.fence_node(cluster.find("2"))
-
-
 def test_a_node_that_root_failover_needs_is_not_removed(cluster: Cluster) -> None:
     (cluster.root / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
     with pytest.raises(Error, match=r"node 3: a member of root failover"):

@@ -53,7 +53,6 @@ def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("move", "would move the root to node 2"),
         ("standby 1", "would be: node 1 does not serve the root until ssi-failover unstandby"),
         ("unstandby 2", "would be: node 2 may serve the root"),
-        ("test 2", "would reset node 2"),
     ],
 )
 def test_a_dry_run_changes_nothing(
@@ -92,11 +91,12 @@ def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys:
         ("2", "cut off", ["off 2", "on 2"], 1, "node 2: still runs"),
         ("3", "hangs", ["watchdog 3"], 1, "node 3: not back"),
         ("2", "off", ["on 2"], 1, "may its user switch the power"),
-        ("2 --dry-run", "", [], 0, "its management board answers node 1, 2\nwould reset node 2"),
+        ("2 --dry-run", "", [], 0, "its management board answers node 1\nwould reset node 2"),
         ("3 --dry-run", "", [], 0, "node 3: has a watchdog: iTCO_wdt\nwould reset node 3"),
         ("1", "", [], 0, "node 1: serves the root, so it is not reset"),
         ("2", "status", [], 1, "node 1: cannot switch the power of node 2"),
-        ("2", "watchdog", [], 1, "node 2: no watchdog"),
+        ("3", "watchdog", [], 1, "node 3: no watchdog"),
+        ("2", "watchdog", ["off 2", "on 2"], 0, "node 2: was reset by its management board"),
         ("2", "down", [], 1, "node 2: not up"),
         ("2", "typed there", [], 1, "node 2: cannot watch its own reset"),
         ("2", "engine", [], 1, "the engine runs"),
@@ -142,6 +142,72 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
     assert run_command("ssi-failover", ["test", *words.split()], monkeypatch) == status
     assert says in capsys.readouterr()[status]
     assert given == orders
+
+
+@pytest.mark.parametrize(
+    ("words", "resets", "orders", "says"),
+    [
+        ("2", "2", "fence_power", "node 2 was fenced after"),
+        ("3", "3", "stonith_admin", "node 3 was fenced after"),
+        ("2", "", "fence_power", "node 2: still runs"),
+        ("2", "3", "fence_power", "node 3: was lost when node 2 was fenced"),
+        ("2", "", "fence_power", "node 2: not fenced"),
+        ("3", "", "stonith_admin", "node 3: still runs"),
+        ("2 --dry-run", "", "", "would reset node 2"),
+        ("1", "", "", "node 1: serves the root"),
+        ("2", "", "", "node 2: expected a member that is ready"),
+        ("2", "", "", "node 2: cannot watch its own reset"),
+        ("2", "", "", "did not boot with the HA layer"),
+    ],
+)
+def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
+    words: str,
+    resets: str,
+    orders: str,
+    says: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    given: list[str] = []
+
+    def answer(argv: list[str], **_: object) -> tuple[int, bytes, bytes]:
+        if argv[1] == "corosync-cmapctl":
+            return 0, b"left" if given and f".{resets}." in argv[-1] else b"joined", b""
+        given.append(argv[1])
+        return int("not fenced" in says), b"", b""
+
+    members = [EngineMember(number, online="ready" not in says, serves=number == 1) for number in (1, 2, 3)]
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
+    files.write_file(tmp_path / power_control.BOARDS, "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA layer" not in says)
+    monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
+    monkeypatch.setattr(engine_votes, "require_majority_without", lambda *_: None)
+    monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if "its own" in says else 1)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
+    monkeypatch.setattr(run, "run_status", answer)
+    monkeypatch.setattr(fence_trial, "_LOST_S", 0)
+    status = run_command("ssi-failover", ["test", *words.split()], monkeypatch)
+    assert says in capsys.readouterr()[status]
+    assert given == orders.split()
+
+
+def test_no_node_must_reach_its_own_board(monkeypatch: pytest.MonkeyPatch) -> None:
+    def answer(nodes: list[int], argv: list[str], **_: object) -> list[NodeResult]:
+        return [NodeResult(number, int(argv[-1] == str(number)), b"") for number in nodes]
+
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", answer)
+    power_control.check_boards([1, 2], [power_control.Board(number, "command", ("/switch",)) for number in (1, 2)])
+
+
+def test_a_filesystem_that_moves_must_fall_to_the_first_node_after_off(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
+    for nodes, status in (("1:2", 0), ("2:1", 1)):
+        (tmp_path / "etc/fstab").write_text(f"UUID=a /home ext4 chard,x-ssi.node={nodes}\n")
+        assert run_command("ssi-failover", ["off", "--dry-run"], monkeypatch) == status
+    assert "/home: expected node 1 first" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("action", ["move", "update", "standby", "unstandby"])
