@@ -206,6 +206,19 @@ def test_the_whole_cluster_is_switched_off_and_on(members: Members) -> None:
     members.reached.add("started")
 
 
+def test_the_init_role_moves_and_the_engine_fences_the_node_that_has_left_it(members: Members) -> None:
+    members.needs("on")
+    first = members.server(NUMBERS)
+    members.move_root(3 - first)
+    members.expect_init_role(3 - first)
+    members.ok(f"onnode {3 - first} ssi-create --undo --force --yes 2>&1 | grep 'root failover is on'", on=3)
+    members.ok(f"ssi-failover test {3 - first} 2>&1 | grep 'serves the root'", on=3)
+    assert f"node {first} was fenced after" in members.ok(f"ssi-failover test {first}", on=3)
+    members.lab.machines[first].wait_end(BOOT_S)
+    members.come_back_as_a_node(first)
+    members.expect_init_role(3 - first)
+
+
 def test_a_client_outside_of_the_cluster_keeps_its_lock_when_the_root_moves(
     members: Members, client: OutsideClient
 ) -> None:
@@ -280,6 +293,8 @@ def test_all_members_reboot_one_after_the_other_while_the_root_is_written_to(mem
 
 
 def test_root_failover_is_switched_off(members: Members) -> None:
-    members.needs("started")
+    members.needs("on")
+    # As if the kernel of the time before had been removed.
+    members.ok('sed -i "s/$(uname -r)/6.1.0-1-amd64/g" /boot/grub-without-failover/grub.cfg')
     members.switch_failover_off()
     members.start_without_failover()

@@ -46,6 +46,19 @@ class Members(Tour, InstalledMembers):
         self.ok(f"ssi-failover move {number}", on=3)
         assert self.server(NUMBERS) == number
 
+    def expect_init_role(self, number: int) -> None:
+        """Wait until node ``number`` has the services that run once, the time server and process 1, and its peer has given them up."""
+        services = len(SERVICES.split())
+        for node, state in ((number, "active"), (3 - number, "inactive")):
+            self.until(f"onnode {node} systemctl is-active {SERVICES}", rf"(^{state}\s+){{{services}}}", BOOT_S, on=3)
+        self.until(
+            "onall sh -c 'echo TIME=$(cat /run/ssi/nodenum):$(ss -Hlun sport = 123 | wc -l)' | grep -o 'TIME=.:[1-9]' | xargs",
+            rf"^TIME={number}:\d$",
+            BOOT_S,
+            on=3,
+        )
+        assert str(number) in self.lines("where_pid 1", on=3)
+
     def switch_failover_off(self) -> None:
         """Let node 1 serve the root, switch root failover off, and restart all."""
         self.move_root(1)
