@@ -78,8 +78,7 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
         raise Error(f"node {number}: expected a member that is ready", hint="ssi-failover")
     if members[number].serves:
         raise Error(f"node {number}: serves the root", hint="ssi-failover move first")
-    if number == configuration.this_node_number(cluster.root):
-        raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
+    _require_other_node(cluster, number)
     if dry:
         return f"would reset node {number}"
     if any(board.node == number for board in power_control.read_boards(cluster.root)):
@@ -146,12 +145,16 @@ def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], war
     return bool(boards)
 
 
+def _require_other_node(cluster: Cluster, number: int) -> None:
+    if number == configuration.this_node_number(cluster.root):
+        raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
+
+
 def _require_spare_node(cluster: Cluster, number: int) -> str:
     """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
     if engine_members.query_engine_view(cluster.init_node.number):
         raise Error("the engine runs until the whole cluster restarts", hint="ssi-shutdown -r")
-    if number == configuration.this_node_number(cluster.root):
-        raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
+    _require_other_node(cluster, number)
     if (boot := _read_boot(cluster, number)) is None:
         raise Error(f"node {number}: not up", hint="cluster -v")
     return boot
