@@ -46,11 +46,15 @@ class Members(Tour, InstalledMembers):
         self.ok(f"ssi-failover move {number}", on=3)
         assert self.server(NUMBERS) == number
 
+    def wait_for_services(self, number: int, state: str) -> None:
+        """Wait until all SERVICES are in ``state`` on node ``number``."""
+        services = len(SERVICES.split())
+        self.until(f"onnode {number} systemctl is-active {SERVICES}", rf"(^{state}\s+){{{services}}}", BOOT_S, on=3)
+
     def expect_init_role(self, number: int) -> None:
         """Wait until node ``number`` has the services that run once, the time server and process 1, and its peer has given them up."""
-        services = len(SERVICES.split())
-        for node, state in ((number, "active"), (3 - number, "inactive")):
-            self.until(f"onnode {node} systemctl is-active {SERVICES}", rf"(^{state}\s+){{{services}}}", BOOT_S, on=3)
+        self.wait_for_services(number, "active")
+        self.wait_for_services(3 - number, "inactive")
         self.until(
             "onall sh -c 'echo TIME=$(cat /run/ssi/nodenum):$(ss -Hlun sport = 123 | wc -l)' | grep -o 'TIME=.:[1-9]' | xargs",
             rf"^TIME={number}:\d$",
@@ -84,8 +88,7 @@ class Members(Tour, InstalledMembers):
         self.lab.machines[first].kill()
         assert self.server((second, 3)) == second
         self.until("cluster -v", rf"^{first}: DOWN .* node$", BOOT_S, on=3)
-        services = len(SERVICES.split())
-        self.until(f"onnode {second} systemctl is-active {SERVICES}", rf"(^active\s+){{{services}}}", BOOT_S, on=3)
+        self.wait_for_services(second, "active")
         assert str(second) in self.lines("cat /srv/file", on=second)
         assert str(second) in self.lines("cat /home/file", on=second)
         self.ok("touch /home/file && findmnt /home", on=3)

@@ -187,7 +187,9 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
     monkeypatch.setattr(run, "run_status", answer)
     monkeypatch.setattr(fence_trial, "_LOST_S", 0)
+    before = machine_tree.picture(tmp_path)
     status = run_command("ssi-failover", ["test", *words.split()], monkeypatch)
+    assert machine_tree.picture(tmp_path) == before
     assert says in capsys.readouterr()[status]
     assert given == orders.split()
 
