@@ -27,6 +27,7 @@ from openssi_build.upstream import chroot
 pytestmark = pytest.mark.boot
 
 EQUAL = "both copies of the root are equal"
+OLD = "may be old: waiting for the other one"
 
 
 def cut_off(machine: Machine) -> None:
@@ -129,7 +130,7 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         old = members.start(first)
         old.wait("majority of node 1 2 3", PATIENCE_S)
         members.start(3)
-        old.wait("may be old: waiting for the other one", PATIENCE_S)
+        old.wait(OLD, PATIENCE_S)
         assert small_members.SERVES not in old.text
         watch.wait_for_all()
         last = find_server(lab)
@@ -137,6 +138,45 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         written = switch_all_off(lab)
     lost_server.check_root(f"{members.disks[last]}?offset={MIB}", written)
     lost_server.check_root(replay_journal(members.disks[3 - last]), written)
+
+
+def cut_power(lab: Lab) -> None:
+    """Take the power from all machines."""
+    while lab.machines:
+        lab.machines.popitem()[1].kill()
+
+
+def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_brain(
+    project: Project, tmp_path: Path
+) -> None:
+    with open_members(project, tmp_path) as members:
+        lab = members.lab
+        first, second, _ = (members.start(number) for number in members.numbers)
+        first.wait(EQUAL, PATIENCE_S)
+        lab.machines.pop(1).kill()
+        second.wait(rf"{small_members.SERVES}[\s\S]*WRITTEN 2-\d+\.", PATIENCE_S)
+        cut_power(lab)
+
+        # The disk with the newer copy can only be read, as a worn SSD.
+        worn = members.with_hook("disk", '[ "$ssi_node" != 2 ] || blockdev --setro /dev/vda\n')
+        first, second, _ = (worn.start(number) for number in members.numbers)
+        first.wait(f"{OLD}|{small_members.SERVES}", PATIENCE_S)
+        assert small_members.SERVES not in first.text
+        second.wait("DRBD cannot use the copy", PATIENCE_S)
+        cut_power(lab)
+
+        members.start(1, "ssi.alone").wait(r"WRITTEN 1-\d+\.", PATIENCE_S)
+        cut_power(lab)
+        second, _ = members.start(2), members.start(3)
+        second.wait(r"WRITTEN 2-\d+\.", PATIENCE_S)
+        members.start(1).wait("split brain: node 2 serves its copy", PATIENCE_S)
+        cut_power(lab)
+
+        # The engine tries node 1 first; node 2 must not take that for its success.
+        first, second, _ = (members.start(number) for number in members.numbers)
+        first.wait(r"WRITTEN 1-\d+\.", PATIENCE_S)
+        assert find_server(lab) == 2
+        assert "split brain: node" not in second.text
 
 
 def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: Project, tmp_path: Path) -> None:
