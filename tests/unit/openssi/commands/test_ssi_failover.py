@@ -73,6 +73,25 @@ def test_a_dry_run_changes_nothing(
     assert machine_tree.picture(tmp_path) == before
 
 
+@pytest.mark.parametrize("words", ["on --copy 2:/dev/sda2", "off", "update --dry-run"])
+def test_the_settings_are_changed_on_the_init_node_wherever_that_is_typed(
+    words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
+    monkeypatch.setattr(configuration, "this_node_number", lambda _: 3)
+    calls = []
+
+    def fail_there(argv: list[str]) -> int:
+        calls.append(" ".join(argv))
+        return 7
+
+    monkeypatch.setattr(run, "run_interactive", fail_there)
+    before = machine_tree.picture(tmp_path)
+    assert run_command("ssi-failover", words.split(), monkeypatch) == 7
+    assert calls == [f"onnode 1 ssi-failover {words}"]
+    assert machine_tree.picture(tmp_path) == before
+
+
 def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(remote_commands, "ask_node", lambda number, _: ["softdog" if number == 2 else "i6300esb"])
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
