@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from openssi.cluster import failover_settings
+from openssi.cluster import failover_settings, moved_filesystems
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.engine_members import MEMBERS_HINT, parse_engine_view
@@ -56,8 +56,15 @@ def list_next_steps(node: Node) -> Iterator[str]:
         yield f"It may take over the root, so it needs a local boot device: ssi-chnode {node.number} --device DEVICE"
 
 
+def require_no_pending_end(root: Path) -> None:
+    """Raise Error on a node without the engine between ssi-failover off and the restart: nothing tells it who still votes."""
+    if not failover_settings.uses_failover(root) and (root / moved_filesystems.LIST).exists():
+        raise Error("root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+
+
 def _list_roles(root: Path, number: int) -> list[bool]:
     """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and this node's."""
+    require_no_pending_end(root)
     lists = []
     if (root / LAYER).exists():
         segments = codecs.read_segments((root / LAYER).read_bytes(), f"/{LAYER}")

@@ -88,15 +88,15 @@ def main(argv: Sequence[str]) -> int:
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
+    if configuration.this_node_number(root) != first:
+        return _forward(first, argv, apart=[first] in steps and not options.dry_run)
     if [first] in steps and options.reboot and not options.force and not failover_engine.have_takeovers_ended():
         failover_members.require_members_for_start(cluster, living_numbers)
         _require_boot_devices(cluster, living_numbers)
-    if configuration.this_node_number(root) != first:
-        # The connection ends with this node, and would take along a command that has the init node still to do.
-        apart = (
-            ["systemd-run", "--collect", "--unit", "ssi-shutdown"] if [first] in steps and not options.dry_run else []
-        )
-        return run.run_interactive([remote_commands.ONNODE, str(first), *apart, "ssi-shutdown", *argv])
+    has_engine = [first] in steps and failover_settings.is_member(root)
+    off = has_engine and failover_settings.read_failover_settings(root) is None  # from the next start on
+    if off:
+        root_disk_boot.require_own_network(cluster)  # the root may have moved since
     if [first] not in steps and failover_settings.is_member(root) and not options.force:
         engine_votes.require_majority_without(root, steps[0], "see ssi-failover; --force goes on")
     verb = "poweroff" if options.halt else "reboot"
@@ -105,14 +105,10 @@ def main(argv: Sequence[str]) -> int:
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
         return 0
-    force, off = options.force, False
-    if [first] in steps and failover_settings.is_member(root):
-        off = failover_settings.read_failover_settings(root) is None  # from the next start on
-        if off:
-            root_disk_boot.require_own_network(cluster)  # the root may have moved since
+    force = options.force or has_engine
+    if has_engine:
         for line in failover_engine.end_takeovers(living_numbers):
             print_warning(line)
-        force = True
         if off:
             root_disk_boot.put_grub_back(root)  # at once: the power may fail
     end = time.monotonic() + options.timeout
@@ -128,6 +124,15 @@ def main(argv: Sequence[str]) -> int:
     if options.halt and [first] not in steps:
         _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
     return 0
+
+
+def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:
+    """Run the command on the init node ``first``; ``apart`` from the connection, which ends with this node."""
+    start = []
+    if apart:
+        remote_commands.ask_node(first, ["ssi-shutdown", "--dry-run", *argv])  # nobody would see a later refusal
+        start = ["systemd-run", "--collect", "--unit", "ssi-shutdown"]
+    return run.run_interactive([remote_commands.ONNODE, str(first), *start, "ssi-shutdown", *argv])
 
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
@@ -187,6 +192,7 @@ def _require_living(living: Sequence[int], chosen: Sequence[int]) -> list[int]:
 def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], options: argparse.Namespace) -> int:
     """Reboot one node after the other, from this node: a connection to the init node would end when either of them goes."""
     own = configuration.this_node_number(root)
+    failover_members.require_no_pending_end(root)
     movable = failover_settings.uses_failover(root)
     if movable and own == first and not failover_settings.is_member(root):
         raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")

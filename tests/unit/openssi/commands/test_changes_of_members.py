@@ -297,3 +297,12 @@ def test_off_leaves_what_a_takeover_needs_and_names_a_member_that_keeps_the_engi
     monkeypatch.setattr(failover_settings, "is_member", lambda _: False)
     assert refresh.main([]) == 0
     assert not any(path.exists() for path in needed)
+
+
+def test_after_off_a_node_without_the_engine_takes_no_right_from_a_member(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call("ssi-failover update", monkeypatch) == 0
+    failover.remove_configuration(engine.root)
+    assert call("ssi-chnode 2 --no-failover", monkeypatch) == 1
+    assert "needs a restart of the whole cluster" in capsys.readouterr().err

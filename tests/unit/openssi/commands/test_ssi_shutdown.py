@@ -313,6 +313,28 @@ def test_the_end_of_the_cluster_does_not_depend_on_the_node_where_it_is_typed(
     assert machines.events == ["1", program]
 
 
+def test_a_refusal_of_the_init_node_is_shown_where_the_command_is_typed(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def refuse(number: int, argv: list[str]) -> list[str]:
+        raise Error(f"node {number}: {' '.join(argv)}")
+
+    (machines.root / "run/ssi/nodenum").write_text("4\n")
+    monkeypatch.setattr(remote_commands, "ask_node", refuse)
+    monkeypatch.setattr("openssi.core.run.run_interactive", lambda _: 0)
+    assert invoke(monkeypatch, ssi_shutdown, "-r") == 1
+    assert "node 1: ssi-shutdown --dry-run -r" in capsys.readouterr().err
+
+
+def test_after_off_a_node_without_the_engine_reboots_no_member(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (machines.root / "run/ssi/nodenum").write_text("4\n")
+    files.write_file(machines.root / moved_filesystems.LIST, "")
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
+    assert machines.events == []
+
+
 @pytest.mark.parametrize(("line", "looks"), [("-h", 3), ("-h -t 0.000001", 1), ("-r", 1)])
 def test_the_init_node_waits_for_a_node_that_is_down_but_still_runs(
     line: str, looks: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
