@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
-from support.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_more, wait_for_writers
+from support.member_consoles import (
+    find_server,
+    switch_all_off,
+    type_in_layer,
+    wait_for_engine,
+    wait_for_more,
+    wait_for_writers,
+)
 from support.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
@@ -115,6 +122,7 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         wait_for_more(lab.machines[second], "Local IO failed", 0)
         wait_for_writers(lab)
         lab.machines[second].kill()
+        wait_for_engine(server, f"node{first} node3")  # back before its fence is over, it would be reset again
         watch.wait_for_all()
         wait_for_more(server, EQUAL, count)
 
