@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Mapping
 
@@ -86,10 +87,12 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
     else:
         argv, hint = ["stonith_admin", "--reboot", f"node{number}", "--timeout", "300"], "does its watchdog work?"
     _sync(cluster, number)
-    before = {other: _read_presence(other) for other in members if members[other].online}
+    before = _read_joins()
     start = time.monotonic()
-    if run.run_status([IN_LAYER, *argv], timeout=run.PATIENCE_S)[0] != 0:
-        raise Error(f"node {number}: not fenced: {argv[0]} has failed", hint=hint)
+    status, _, errors = run.run_status([IN_LAYER, *argv], timeout=run.PATIENCE_S)
+    if status != 0:
+        *_, reason = errors.decode(errors="replace").strip().splitlines() or [f"{argv[0]} has failed"]
+        raise Error(f"node {number}: not fenced: {reason}", hint=hint)
     seconds = time.monotonic() - start
     lost = _wait_for_loss(before)
     if others := lost - {number}:
@@ -100,21 +103,21 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
 
 
 def _wait_for_loss(before: Mapping[int, bytes]) -> set[int]:
-    """Return the first nodes whose _read_presence() is another than ``before``; none if all stay."""
+    """Return the first nodes of ``before``, a result of _read_joins(), that leave or join anew; none if all stay."""
     end = time.monotonic() + _LOST_S
     while True:
-        lost = {number for number, presence in before.items() if _read_presence(number) != presence}
+        lost = {number for number, _ in before.items() - _read_joins().items()}
         if lost or time.monotonic() >= end:
             return lost
         time.sleep(0.5)
 
 
-def _read_presence(number: int) -> bytes:
-    """Return whether corosync sees node ``number``, and how often it has joined."""
-    keys = [f"runtime.members.{number}.{key}" for key in ("status", "join_count")]
-    return b"".join(
-        run.run_status([IN_LAYER, "corosync-cmapctl", "-g", key], timeout=run.PATIENCE_S)[1] for key in keys
-    )
+def _read_joins() -> dict[int, bytes]:
+    """Return the nodes that corosync sees, and how often each has joined."""
+    listing = run.output([IN_LAYER, "corosync-cmapctl", "runtime.members."], timeout=run.PATIENCE_S)
+    present = re.findall(rb"(\d+)\.status .* = joined", listing)
+    counts = re.findall(rb"(\d+)\.join_count .* = (\d+)", listing)
+    return {int(number): count for number, count in counts if number in present}
 
 
 def _sync(cluster: Cluster, number: int) -> None:

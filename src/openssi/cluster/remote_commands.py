@@ -57,6 +57,12 @@ def ask_node(
     return lines
 
 
+def forward_command(node: int | str, argv: Sequence[str]) -> int:
+    """Run ``argv``, which reads nothing, on ``node`` as if it were typed there; return its exit status."""
+    # onnode would take the rest of a script from a pipe.
+    return run.run_interactive([ONNODE, str(node), *argv], has_input=os.isatty(0))
+
+
 def fold_results(results: Iterable[NodeResult]) -> list[tuple[list[int], bytes]]:
     """Return ``(nodes, output)`` pairs: nodes with the same output together, in the order of their first node."""
     groups: dict[bytes, list[int]] = {}

@@ -29,7 +29,6 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
-from openssi.core import run
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
 from openssi.core.network_links import parse_links
@@ -110,8 +109,8 @@ def main(argv: Sequence[str]) -> int:
     settings = failover_settings.read_failover_settings(root)
     first = cluster.init_node.number
     # Only the init node knows whether the engine serves the root: others boot without it, or wait for the restart with it.
-    if options.action in ("on", "off", "update") and configuration.this_node_number(root) not in (None, first):
-        return run.run_interactive([remote_commands.ONNODE, str(first), "ssi-failover", *argv])
+    if (options.action == "off" or options.copy) and configuration.this_node_number(root) not in (None, first):
+        return remote_commands.forward_command(first, ["ssi-failover", *argv])
     if options.action == "on":
         return _switch_on(cluster, settings, options)
     if options.action == "takeover":

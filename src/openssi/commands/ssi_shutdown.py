@@ -28,7 +28,6 @@ from openssi.cluster.cluster_view import acting_init_node
 from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
-from openssi.core import run
 from openssi.core.errors import Error
 
 _DOWN_S = 180.0
@@ -132,7 +131,7 @@ def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:
     if apart:
         remote_commands.ask_node(first, ["ssi-shutdown", "--dry-run", *argv])  # nobody would see a later refusal
         start = ["systemd-run", "--collect", "--unit", "ssi-shutdown"]
-    return run.run_interactive([remote_commands.ONNODE, str(first), *start, "ssi-shutdown", *argv])
+    return remote_commands.forward_command(first, [*start, "ssi-shutdown", *argv])
 
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:

@@ -27,7 +27,6 @@ from openssi.cluster.membership import DOWN, LIVING, NEVERUP, UP
 from openssi.cluster.remote_commands import format_ranges
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
-from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, original_settings, port_weights
@@ -61,7 +60,7 @@ def main(argv: Sequence[str]) -> int:
     root = root_directory()
     if options.check:
         if configuration.this_node_number(root) is not None and not configuration.is_init_node(root):
-            return run.run_interactive([remote_commands.ONNODE, "init", "ssi-status", *argv])
+            return remote_commands.forward_command("init", ["ssi-status", *argv])
         return check_init_node(root, as_json=options.json)
     if options.json:
         view = observe_cluster(root)

@@ -175,11 +175,13 @@ def start_program(
             stream.close()
 
 
-def run_interactive(argv: Argv, *, cwd: Path | None = None) -> int:
-    """Run ``argv`` on our terminal, with our whole environment; return its exit status."""
+def run_interactive(argv: Argv, *, cwd: Path | None = None, has_input: bool = True) -> int:
+    """Run ``argv`` on our terminal, with our whole environment and, if it ``has_input``, our stdin; return its exit status."""
     log.debug("+ %s", redact_passwords(format_command(argv)))
     try:
-        return subprocess.run(list(argv), cwd=cwd, check=False).returncode
+        return subprocess.run(
+            list(argv), cwd=cwd, stdin=None if has_input else subprocess.DEVNULL, check=False
+        ).returncode
     except FileNotFoundError:
         raise missing_program(os.fspath(argv[0])) from None
 

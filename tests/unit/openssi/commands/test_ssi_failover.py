@@ -73,15 +73,15 @@ def test_a_dry_run_changes_nothing(
     assert machine_tree.picture(tmp_path) == before
 
 
-@pytest.mark.parametrize("words", ["on --copy 2:/dev/sda2", "off", "update --dry-run"])
-def test_the_settings_are_changed_on_the_init_node_wherever_that_is_typed(
+@pytest.mark.parametrize("words", ["on --copy 2:/dev/sda2", "off"])
+def test_what_depends_on_a_running_engine_is_done_on_the_init_node(
     words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 3)
     calls = []
 
-    def fail_there(argv: list[str]) -> int:
+    def fail_there(argv: list[str], **_: object) -> int:
         calls.append(" ".join(argv))
         return 7
 
@@ -170,7 +170,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
         ("3", "3", "stonith_admin", "node 3 was fenced after"),
         ("2", "", "fence_power", "node 2: still runs"),
         ("2", "3", "fence_power", "node 3: was lost when node 2 was fenced"),
-        ("2", "", "fence_power", "node 2: not fenced"),
+        ("2", "", "fence_power", "node 2: not fenced: no answer"),
         ("3", "", "stonith_admin", "node 3: still runs"),
         ("2 --dry-run", "", "", "would reset node 2"),
         ("1", "", "", "node 1: serves the root"),
@@ -191,10 +191,13 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     given: list[str] = []
 
     def answer(argv: list[str], **_: object) -> tuple[int, bytes, bytes]:
-        if argv[1] == "corosync-cmapctl":
-            return 0, b"left" if given and f".{resets}." in argv[-1] else b"joined", b""
         given.append(argv[1])
-        return int("not fenced" in says), b"", b""
+        return int("not fenced" in says), b"", b"no answer\n"
+
+    def list_members(*_: object, **__: object) -> bytes:
+        states = {number: "left" if given and number == resets else "joined" for number in "123"}
+        lines = "runtime.members.{0}.join_count (u32) = 1\nruntime.members.{0}.status (str) = {1}\n"
+        return "".join(lines.format(*member) for member in states.items()).encode()
 
     members = [EngineMember(number, online="ready" not in says, serves=number == 1) for number in (1, 2, 3)]
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
@@ -205,6 +208,7 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if "its own" in says else 1)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
     monkeypatch.setattr(run, "run_status", answer)
+    monkeypatch.setattr(run, "output", list_members)
     monkeypatch.setattr(fence_trial, "_LOST_S", 0)
     before = machine_tree.picture(tmp_path)
     status = run_command("ssi-failover", ["test", *words.split()], monkeypatch)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -26,7 +28,7 @@ from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
-from openssi.core import files
+from openssi.core import files, run
 from openssi.core.errors import Error
 
 
@@ -304,7 +306,7 @@ def test_the_end_of_the_cluster_does_not_depend_on_the_node_where_it_is_typed(
 ) -> None:
     (machines.root / "run/ssi/nodenum").write_text("2\n")
 
-    def run_interactive(argv: list[str]) -> int:
+    def run_interactive(argv: list[str], **_: object) -> int:
         machines.events += argv[1:3]
         return 0
 
@@ -321,7 +323,7 @@ def test_a_refusal_of_the_init_node_is_shown_where_the_command_is_typed(
 
     (machines.root / "run/ssi/nodenum").write_text("4\n")
     monkeypatch.setattr(remote_commands, "ask_node", refuse)
-    monkeypatch.setattr("openssi.core.run.run_interactive", lambda _: 0)
+    monkeypatch.setattr("openssi.core.run.run_interactive", lambda *_, **__: 0)
     assert invoke(monkeypatch, ssi_shutdown, "-r") == 1
     assert "node 1: ssi-shutdown --dry-run -r" in capsys.readouterr().err
 
@@ -379,3 +381,10 @@ def test_the_power_off_of_one_node_is_waited_for(
 def test_a_kernel_answers_with_or_without_a_server() -> None:
     assert ending_nodes.is_answering("127.0.0.9")
     assert not ending_nodes.is_answering("224.0.0.1")  # TCP sends nothing there
+
+
+def test_a_forwarded_command_leaves_the_rest_of_a_script_alone(tmp_path: Path) -> None:
+    files.write_file(tmp_path / remote_commands.ONNODE, "#!/bin/sh\ncat >/dev/null\n", mode=0o755)
+    program = "from openssi.cluster.remote_commands import *; forward_command(1, []); print(input())"
+    environment = {"PATH": f"{tmp_path}:{os.defpath}", "PYTHONPATH": os.pathsep.join(sys.path)}
+    assert run.output([sys.executable, "-c", program], env=environment, input=b"next line\n") == b"next line\n"
