@@ -1,7 +1,8 @@
-"""Two installed machines without a witness, each with a copy of the root: an upgrade while they run, a split brain and its cure."""
+"""Two installed machines without a witness, each with a copy of the root: an upgrade while they run, a split brain and its cure, a board."""
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,8 +14,10 @@ from support.member_consoles import wait_for_more
 from support.waiting import eventually
 
 from openssi.cluster.failover_settings import IN_LAYER
+from openssi.cluster.power_control import BOARDS
 from openssi.core.qemu import Machine
 from openssi_build.lab.installed_members import PAIR
+from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
@@ -111,6 +114,7 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
     members.switch_on(2, "own")
     machines[2].wait(PROMPT, BOOT_S)
     members.until("ssi-failover", "split brain", BOOT_S)
+    members.until("cat /proc/drbd", "ds:Outdated/", BOOT_S, on=2)
     members.ok("! ssi-failover move 2 && test ! -e /srv/only-2")
     members.ok(f"! ssi-failover on --copy 2:{PLACE}")
 
@@ -120,12 +124,30 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
     members.ok("onnode 2 mkdir /root/saved && onnode 2 cp -a --parents /mnt/srv/only-2 /root/saved")
     members.ok("onnode 2 umount /mnt")
     members.ok("onnode 2 wipefs --all --force /dev/vda1")
-    members.ok(f"ssi-failover on --copy 2:{PLACE}")
+    members.ok(f"ssi-failover on --copy 2:{PLACE}", on=2)
     machines[2].send("reboot\n")
     members.lab.rebooted(2).wait(PROMPT, BOOT_S)
     members.wait_for_equal_copies()
     members.ok("ssi-failover move 2")
     members.ok("grep 1 /srv/only-1 && grep 2 /root/saved/mnt/srv/only-2 && test ! -e /srv/only-2", on=2)
+
+
+def test_a_board_is_added_and_tried_while_the_engine_runs(members: Members) -> None:
+    members.needs("on")
+    program, machines = "/usr/local/sbin/switch-power", members.lab.machines
+    with PowerSwitch(machines) as switch:  # only machine 1 reaches it
+        members.ok(f"printf %b {shlex.quote(repr(switch.script)[1:-1])} >{program} && chmod 700 {program}")
+        members.ok(f"(umask 77; echo 2 command {program} >/{BOARDS})")
+        members.ok("ssi-failover update && ssi-failover move 1")
+        assert members.server(PAIR) == 1
+        members.ok("ssi-failover test 2 | grep 'node 2 was fenced'")
+        assert not machines[2].running
+        members.ok("touch /srv/alone && sync /srv/alone")
+        members.switch_on(2, "own")
+        machines[2].wait(PROMPT, BOOT_S)
+        members.server(PAIR)
+        members.wait_for_equal_copies()
+        members.ok(f"rm /{BOARDS} && ssi-failover update")
 
 
 def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Members, project: Project) -> None:
@@ -144,3 +166,14 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
         assert members.server(PAIR) == on
         members.ok(f"uname -r | grep -Fx {version} && {IN_LAYER} ls /etc/upgraded", on=other)
         members.wait_for_equal_copies()
+
+
+def test_root_failover_is_switched_off_from_a_node_that_does_not_serve_the_root(members: Members) -> None:
+    members.needs("on")
+    members.ok("ssi-failover move 1")
+    assert members.server(PAIR) == 1
+    members.ok("ssi-failover off", on=2)
+    members.shut_down("ssi-shutdown -r -t 1500", on=2)
+    members.switch_on(1, "shared")
+    members.one.wait(PROMPT, BOOT_S)
+    members.ok("ssi-failover | grep 'is off' && findmnt --types ext4 /")

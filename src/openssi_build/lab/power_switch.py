@@ -47,10 +47,13 @@ class PowerSwitch:
         self._thread.join()
         self._server.server_close()
 
+    @property
+    def script(self) -> str:
+        """The text of the program, for a machine with busybox."""
+        return f'#!/bin/sh\nexec busybox wget -q -O - "http://{HOST}:{self._server.server_port}/$1/$2"\n'
+
     def install(self, root: Path, numbers: Iterable[int]) -> str:
         """Write the program into the tree ``root``, and return the lines that name it as the board of the nodes ``numbers``."""
         (root / PROGRAM).parent.mkdir(exist_ok=True)
-        files.write_file(
-            root / PROGRAM, f'#!/bin/sh\nexec wget -q -O - "http://{HOST}:{self._server.server_port}/$1/$2"\n'
-        )
+        files.write_file(root / PROGRAM, self.script)
         return "".join(f"{number} command /{PROGRAM}\n" for number in numbers)
