@@ -15,6 +15,8 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd import codecs
 
+PENDING_END = "root failover is switched off, which needs a restart of the whole cluster"
+
 
 def require_no_member(root: Path, number: int) -> None:
     """Raise Error if node ``number`` is a member: out of the cluster it would keep its key, its vote and its right to serve the root."""
@@ -58,8 +60,8 @@ def list_next_steps(node: Node) -> Iterator[str]:
 
 def require_no_pending_end(root: Path) -> None:
     """Raise Error on a node without the engine between ssi-failover off and the restart: nothing tells it who still votes."""
-    if not failover_settings.uses_failover(root) and (root / moved_filesystems.LIST).exists():
-        raise Error("root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+    if moved_filesystems.is_list_left_over(root):
+        raise Error(PENDING_END, hint="ssi-shutdown -r")
 
 
 def _list_roles(root: Path, number: int) -> list[bool]:

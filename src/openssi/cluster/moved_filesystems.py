@@ -9,11 +9,12 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from openssi.cluster import derived_files, fstab, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import IN_LAYER, OFF_HINT, FailoverSettings
+from openssi.cluster.failover_settings import IN_LAYER, OFF_HINT, FailoverSettings, uses_failover
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import run
 from openssi.core.errors import Error
@@ -101,6 +102,11 @@ def _check_disk(
                     f"/etc/fstab: {entry.point}: on another disk than the root: reserve-disk would not keep a lost node from it",
                     hint="move it to the root's disk, or set reserve-disk = false",
                 )
+
+
+def is_list_left_over(root: Path) -> bool:
+    """Return True if this node has no engine and root failover is off, but the restart that removes LIST has not finished."""
+    return not uses_failover(root) and (root / LIST).exists()
 
 
 def format_list(entries: Sequence[FstabEntry]) -> str:

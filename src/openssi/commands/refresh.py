@@ -8,7 +8,6 @@ from pathlib import Path
 
 from openssi.cluster import (
     configuration,
-    failover_settings,
     moved_filesystems,
     node_directories,
     nodes,
@@ -48,7 +47,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _finish_failover_off(root: Path) -> None:
     """Remove what root failover has left if the restart after ssi-failover off was interrupted."""
-    if not failover_settings.uses_failover(root) and (root / moved_filesystems.LIST).exists():
+    if moved_filesystems.is_list_left_over(root):
         from openssi.cluster import failover  # it loads all of mkinitrd, which a boot need not wait for
 
         failover.finish_removal(root)

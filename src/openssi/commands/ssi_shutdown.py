@@ -237,7 +237,7 @@ def _find_reason_to_wait(root: Path, number: int) -> str:
     except Error as problem:  # as while the engine elects its leader, or moves the root
         return problem.message
     if not report["on"]:
-        raise Error("root failover is switched off, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+        raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r")
     members = {member["number"]: member for member in report["members"]}
     if number not in members:
         return ""
