@@ -44,6 +44,12 @@ def cut_off(machine: Machine) -> None:
     assert "is old from now on" not in machine.text
 
 
+def cut_power(lab: Lab) -> None:
+    """Take the power from all machines."""
+    while lab.machines:
+        lab.machines.popitem()[1].kill()
+
+
 def break_disk(machine: Machine) -> None:
     """Let the disk of ``machine`` answer each request with an error, until it is switched on again."""
     machine.monitor("human-monitor-command", **{"command-line": "drive_del disk"})
@@ -133,8 +139,7 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         wait_for_writers(lab)
 
         # The room loses its power, and the node with the old copy is the first to come back.
-        for number in (second, 3):
-            lab.machines.pop(number).kill()
+        cut_power(lab)
         old = members.start(first)
         old.wait("majority of node 1 2 3", PATIENCE_S)
         members.start(3)
@@ -146,12 +151,6 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         written = switch_all_off(lab)
     lost_server.check_root(f"{members.disks[last]}?offset={MIB}", written)
     lost_server.check_root(replay_journal(members.disks[3 - last]), written)
-
-
-def cut_power(lab: Lab) -> None:
-    """Take the power from all machines."""
-    while lab.machines:
-        lab.machines.popitem()[1].kill()
 
 
 def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_brain(
