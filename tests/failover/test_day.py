@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -159,6 +160,7 @@ def test_a_user_s_floods_end_no_daemon_and_take_no_node_down(day: Day, number: i
 
 def test_a_user_cannot_take_the_port_of_the_root_s_server(day: Day) -> None:
     day.needs("users")
-    listen = "su --login alice --command \"python3 -c 'import socket; socket.socket().bind((str(), {}))'\""
-    day.ok(listen.format(2050), on=2)
-    assert "PermissionError" in day.ok(f"! {listen.format(2049)}", on=2)
+    listen = "su --login alice --command \"python3 -c 'import socket; socket.socket(proto={}).bind((str(), {}))'\""
+    for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_MPTCP):
+        day.ok(listen.format(protocol, 2050), on=2)
+        assert "PermissionError" in day.ok(f"! {listen.format(protocol, 2049)}", on=2)

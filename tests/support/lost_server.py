@@ -39,6 +39,8 @@ def lose_the_server(
     other.wait("--clear: 0", PATIENCE_S)
 
     _open_silent_connection(last, 3 if 3 in machines else first, machines[serving])
+    other.send("start /in-layer httpd -p 0.0.0.0:2049; echo '<5>BOUND'\n")  # as a user who is against the takeover
+    other.wait(r"\] BOUND", PATIENCE_S)
     fill_run_directory(other)
     lose(machines[serving])
     other.wait(SERVES, PATIENCE_S)

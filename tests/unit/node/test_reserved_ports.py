@@ -20,4 +20,4 @@ _UNITS = "node/usr/lib/systemd/system"
 def test_the_units_of_users_deny_the_ports_of_the_cluster(path: str, section: str) -> None:
     settings = (ROOT / path).read_text().partition(f"[{section}]\n")[2].partition("\n[")[0]
     denied = re.findall(r"(?m)^SocketBindDeny=(.*)$", settings)
-    assert denied == ["tcp:2049", "udp:5405", "tcp:7373", "tcp:7788", "7946"]
+    assert denied == ["2049", "udp:5405", "7373", "7788", "7946"]
