@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import stat
 from pathlib import Path
 
 from openssi.core.errors import Error
@@ -26,8 +27,17 @@ def read_login_script(root: Path) -> bytes:
 
 
 def list_login_programs(root: Path) -> list[str]:
-    """Return the programs that the script names by their path, and iscsid with iscsistart; /bin of a boot image is busybox."""
+    """Return the programs that the script names by their path, and iscsid with iscsistart; /bin of a boot image is busybox.
+
+    Error if other users cannot read one of them: the boot image would show it to all.
+    """
     paths = {path.decode() for path in _PROGRAM.findall(_COMMENT.sub(b"", read_login_script(root)))}
     if any(path.endswith("/iscsistart") for path in paths):
         paths.add("/usr/sbin/iscsid")
+    for path in sorted(paths):
+        if (program := root / path.lstrip("/")).exists() and not program.stat().st_mode & stat.S_IROTH:
+            raise Error(
+                f"{root / LOGIN}: {path}: other users cannot read it, but they can read the boot image that would have it",
+                hint=f"move its passwords into {LOGIN.name}, and chmod o+r {path}",
+            )
     return sorted(paths)

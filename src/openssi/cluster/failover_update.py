@@ -71,7 +71,7 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
     )
     moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
     devices = [entry.device for entry in moved if entry.device not in settings.volumes.values()]
-    disk_login.read_login_script(cluster.root)  # for its errors
+    disk_login.list_login_programs(cluster.root)  # for its errors
     drivers = failover.list_drivers(members, settings, devices, warn)
     for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
         failover.require_shared_disk(members, filesystem)
