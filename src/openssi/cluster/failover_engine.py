@@ -50,6 +50,12 @@ def list_failed_fences(report: bytes) -> list[str]:
     )
 
 
+def list_pending_fences(report: bytes) -> set[str]:
+    """Return the engine's names of the members whose fence has begun and not ended, by the XML ``report`` of crm_mon(8)."""
+    events = ElementTree.fromstring(report).iterfind(".//fence_event[@status='pending']")  # noqa: S314
+    return {event.attrib["target"] for event in events}
+
+
 def is_in_maintenance(report: bytes) -> bool:
     """Return True if the engine takes nothing over, by the XML ``report`` of crm_mon(8)."""
     return ElementTree.fromstring(report).find(".//cluster_options[@maintenance-mode='true']") is not None  # noqa: S314

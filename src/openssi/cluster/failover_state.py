@@ -24,6 +24,7 @@ class FailoverState:
     witness_votes: bool | None
     other_copy: str
     failed_fences: list[str]
+    pending_fences: set[str]
     in_maintenance: bool
 
 
@@ -43,6 +44,7 @@ def query_failover_state(settings: FailoverSettings, *, timeout: float = run.PAT
         witness_votes,
         other_copy,
         failover_engine.list_failed_fences(report),
+        failover_engine.list_pending_fences(report),
         failover_engine.is_in_maintenance(report),
     )
 
@@ -59,6 +61,8 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState, *, timeout: f
     for number in (member.number for member in state.members):
         if failover_engine.awaits_administrator(cluster.root, number):
             yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
+        elif f"node{number}" in state.pending_fences:
+            yield f"the engine is fencing node {number}: if that is back already, it restarts once more"
     if state.server not in (None, cluster.init_node.number):
         yield f"node {state.server} serves the root, but is not the init node yet: if that lasts, is its /run full?"
     yield from state.failed_fences

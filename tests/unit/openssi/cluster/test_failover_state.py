@@ -26,6 +26,7 @@ from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core import files, run
 
 MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
+FENCING = "the engine is fencing node 2: if that is back already, it restarts once more"
 LAST = "2 of 3 vote: the next failure stops the cluster"
 NO_SUCCESSOR = "no other node can take the root now"
 
@@ -77,6 +78,8 @@ def check(root: Path) -> list[str]:
         (Engine(second='online="true" standby="true"'), [NO_SUCCESSOR]),
         (Engine(more='<resource id="disk" role="Stopped"/>'), ["the engine cannot reserve the root's disk"]),
         (Engine(more='<summary><cluster_options maintenance-mode="true"/></summary>'), [MAINTENANCE]),
+        (Engine(more='<fence_event target="node2" status="pending"/>'), [FENCING]),
+        (Engine(more='<fence_event target="node2" status="success"/>'), []),
     ],
 )
 def test_monitoring_gets_the_warnings_of_the_status(
