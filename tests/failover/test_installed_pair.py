@@ -168,12 +168,23 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
         members.wait_for_equal_copies()
 
 
+def test_new_times_do_not_reach_one_node_after_the_other(members: Members) -> None:
+    members.needs("on")
+    members.ok("ssi-shutdown --rolling --dry-run")
+    members.ok("sed -i 's/^token-ms = 10000/token-ms = 11000/' /cluster/etc/failover.toml && ssi-failover update")
+    for line in ("ssi-shutdown --rolling", "ssi-status --check"):
+        members.ok(f"{line} 2>&1 | grep 'has new settings'")
+
+
 def test_root_failover_is_switched_off_from_a_node_that_does_not_serve_the_root(members: Members) -> None:
     members.needs("on")
     members.ok("ssi-failover move 1")
     assert members.server(PAIR) == 1
     members.ok("ssi-failover off", on=2)
-    members.shut_down("ssi-shutdown -r -t 1500", on=2)
+    members.ok("systemd-run systemd-inhibit --what shutdown sleep infinity")  # as apt does while it installs
+    members.until("systemd-inhibit --list | cat", "sleep infinity", BOOT_S)
+    members.ok("ssi-shutdown -r -t 1500 2>&1 | grep 'node 1: a program inhibits'", on=2)
+    members.shut_down("ssi-shutdown -r -t 1500 --force", on=2)
     members.switch_on(1, "shared")
     members.one.wait(PROMPT, BOOT_S)
     members.ok("ssi-failover | grep 'is off' && findmnt --types ext4 /")

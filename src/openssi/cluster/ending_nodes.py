@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from openssi.cluster import configuration, membership
+from openssi.cluster import configuration, membership, parallel_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.membership import DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP
 from openssi.core.errors import Error
@@ -19,6 +19,19 @@ from openssi.core.errors import Error
 _RUNNING = "still running"  # after its agent has left
 _GOING = (SHUTDOWN, GOINGDOWN, UCLEANUP, _RUNNING)
 _PATIENCE_S = 30.0  # a node that has stopped answering is DOWN after 7 to 15 seconds, and the hooks have their time
+_INHIBITED = (
+    "busctl get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager BlockInhibited"
+)
+
+
+def require_no_inhibitor(numbers: Sequence[int], timeout: float) -> None:
+    """Raise Error if a program, such as apt, keeps one of the nodes from shutting down; not for one that is silent for ``timeout`` seconds."""
+    for answer in parallel_commands.run_on_nodes(numbers, _INHIBITED.split(), timeout=timeout):
+        if answer.status == 0 and b"shutdown" in answer.output:
+            raise Error(
+                f"node {answer.number}: a program inhibits its shutdown",
+                hint=f"onnode {answer.number} systemd-inhibit --list; --force goes on",
+            )
 
 
 def list_ending_nodes(root: Path) -> set[int]:

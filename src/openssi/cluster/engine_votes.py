@@ -53,3 +53,12 @@ def require_majority_without(root: Path, numbers: Iterable[int], hint: str) -> N
             f"{left} of {votes.expected} votes would be left, which stops the cluster",
             hint=hint,
         )
+
+
+def require_voters_among(root: Path, living: Iterable[int]) -> None:
+    """Raise Error if a member votes that is neither ``living`` nor shutting down: its engine would outlast theirs, and keep the maintenance mode."""
+    if unseen := query_votes().nodes - set(living) - ending_nodes.list_ending_nodes(root):
+        raise Error(
+            f"node {format_ranges(sorted(unseen))}: not up, but its engine runs, and would keep the others from serving the root again",
+            hint="wait until it is up, or switch it off; --force goes on",
+        )

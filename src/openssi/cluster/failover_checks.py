@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openssi.cluster import failover, failover_engine, failover_settings, failover_state, moved_filesystems
+from openssi.cluster import (
+    failover,
+    failover_engine,
+    failover_members,
+    failover_settings,
+    failover_state,
+    moved_filesystems,
+)
 from openssi.cluster.configuration import Cluster
 
 _TIMEOUT_S = 20  # an engine or a member that hangs must not hide the rest of the status
@@ -25,6 +32,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
         state = failover_state.query_failover_state(settings, timeout=_TIMEOUT_S)
         for line in failover_state.list_failover_warnings(cluster, state, timeout=_TIMEOUT_S):
             yield line, "see ssi-failover"
+        if thorough and state.server and failover_members.awaits_other_settings(cluster.root, state.server, _TIMEOUT_S):
+            yield failover_members.PENDING_SETTINGS, "ssi-shutdown -r"
         for number in failover_engine.list_successors(state.members, cluster.root_capable) if thorough else []:
             for line in moved_filesystems.list_unusable_disks(cluster, settings, number, _TIMEOUT_S):
                 yield line, f"onnode {number} lsblk"

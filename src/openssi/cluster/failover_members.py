@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from openssi.cluster import failover_settings, moved_filesystems
+from openssi.cluster import failover_settings, moved_filesystems, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.engine_members import MEMBERS_HINT, parse_engine_view
-from openssi.cluster.failover_settings import IN_LAYER, LAYER, MEMBERS
-from openssi.cluster.remote_commands import format_ranges
+from openssi.cluster.failover_settings import IN_LAYER, LAYER, LAYER_SETTINGS, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd import codecs
 
 PENDING_END = "root failover is switched off, which needs a restart of the whole cluster"
+PENDING_SETTINGS = "root failover has new settings, which need a restart of the whole cluster"
 
 
 def require_no_member(root: Path, number: int) -> None:
@@ -64,13 +64,29 @@ def require_no_pending_end(root: Path) -> None:
         raise Error(PENDING_END, hint="ssi-shutdown -r")
 
 
+def awaits_other_settings(root: Path, number: int, timeout: float = run.PATIENCE_S) -> bool:
+    """Return True if members boot with settings that the engine on node ``number`` does not have, and cannot be told.
+
+    A member that restarts alone mixes them with those that it gets from the others. Error after ``timeout`` seconds.
+    """
+    for text in _read_next_layer(root, LAYER_SETTINGS):
+        running = remote_commands.ask_node(number, [IN_LAYER, "cat", f"/{LAYER_SETTINGS}"], timeout=timeout)
+        return parse_engine_view("\n".join(running)).fixed != parse_engine_view(text.decode()).fixed
+    return False
+
+
+def _read_next_layer(root: Path, name: str) -> list[bytes]:
+    """Return the file ``name`` of the layer that members boot with; an empty list while root failover is off."""
+    if not (root / LAYER).exists():
+        return []
+    segments = codecs.read_segments((root / LAYER).read_bytes(), f"/{LAYER}")
+    return [entry.content for segment in segments for entry in segment.entries if entry.name == name]
+
+
 def _list_roles(root: Path, number: int) -> list[bool]:
     """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and this node's."""
     require_no_pending_end(root)
-    lists = []
-    if (root / LAYER).exists():
-        segments = codecs.read_segments((root / LAYER).read_bytes(), f"/{LAYER}")
-        lists += [entry.content for segment in segments for entry in segment.entries if entry.name == MEMBERS]
+    lists = _read_next_layer(root, MEMBERS)
     if failover_settings.is_member(root):
         lists.append(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S))
     views = [parse_engine_view(text.decode()) for text in lists]
@@ -87,6 +103,6 @@ def require_members_for_start(cluster: Cluster, living: Collection[int]) -> None
     lacks_copy = settings.copies and any(settings.partitions_of(number) for number in absent)
     if absent and (lacks_copy or 2 * len(absent) >= len(members) + bool(settings.witness_host)):
         raise Error(
-            f"node {format_ranges(absent)}: not up, and the cluster would wait for it after the restart",
+            f"node {remote_commands.format_ranges(absent)}: not up, and the cluster would wait for it after the restart",
             hint="start it first; or --force, and see ssi.alone in README.hardmounts",
         )

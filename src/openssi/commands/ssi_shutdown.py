@@ -33,6 +33,7 @@ from openssi.core.errors import Error
 _DOWN_S = 180.0
 _UP_S = 900.0
 _SERVES = "still serves the root"
+_FORCE_HINT = "see ssi-failover; --force goes on"
 _STATE = "/usr/lib/openssi/set-state"
 
 
@@ -62,7 +63,7 @@ def _parser() -> Parser:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="go on without nodes that are not down in time, and with -h or -r without members that root failover needs",
+        help="go on despite inhibitors, without nodes that are not down in time, and with -h or -r without members that root failover needs",
     )
     return parser
 
@@ -87,17 +88,18 @@ def main(argv: Sequence[str]) -> int:
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
+    if not options.force and not options.dry_run:  # on this node, too: a refusal of the init node might not be seen
+        ending_nodes.require_no_inhibitor([number for step in steps for number in step], options.timeout / 6)
     if configuration.this_node_number(root) != first:
         return _forward(first, argv, apart=[first] in steps and not options.dry_run)
-    if [first] in steps and options.reboot and not options.force and not failover_engine.have_takeovers_ended():
-        failover_members.require_members_for_start(cluster, living_numbers)
-        _require_boot_devices(cluster, living_numbers)
     has_engine = [first] in steps and failover_settings.is_member(root)
+    if has_engine and (server := _await_server(root, first, options)) != first:
+        return _forward(server, argv, apart=not options.dry_run)
+    if not options.force:
+        _check_plan(cluster, steps, first, living_numbers, options)
     off = has_engine and failover_settings.read_failover_settings(root) is None  # from the next start on
     if off:
         root_disk_boot.require_own_network(cluster)  # the root may have moved since
-    if [first] not in steps and failover_settings.is_member(root) and not options.force:
-        engine_votes.require_majority_without(root, steps[0], "see ssi-failover; --force goes on")
     verb = "poweroff" if options.halt else "reboot"
     if first in targets and [first] not in steps:
         print(f"node {first} stays up: it has the root of the nodes that do")
@@ -132,6 +134,37 @@ def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:
         remote_commands.ask_node(first, ["ssi-shutdown", "--dry-run", *argv])  # nobody would see a later refusal
         start = ["systemd-run", "--collect", "--unit", "ssi-shutdown"]
     return remote_commands.forward_command(first, [*start, "ssi-shutdown", *argv])
+
+
+def _await_server(root: Path, own: int, options: argparse.Namespace) -> int:
+    """Return the init node when it serves the root: this member, ``own``, keeps the role for a while after the root has left."""
+    end = time.monotonic() + options.timeout
+    while not (root / failover_settings.SERVED_HERE).exists():
+        with suppress(Error):  # --force works without membership
+            if (first := acting_init_node(root)) != own:
+                return first
+        if time.monotonic() >= end:
+            if options.force:
+                break
+            raise Error(f"node {own}: is the init node, but does not serve the root", hint=_FORCE_HINT)
+        time.sleep(0.5)
+    return own
+
+
+def _check_plan(
+    cluster: configuration.Cluster, steps: list[list[int]], first: int, living: list[int], options: argparse.Namespace
+) -> None:
+    """Raise Error for what only --force goes on with; this node is the init node ``first``."""
+    root = cluster.root
+    if [first] not in steps:
+        if failover_settings.is_member(root):
+            engine_votes.require_majority_without(root, steps[0], _FORCE_HINT)
+    elif not failover_engine.have_takeovers_ended():
+        if options.reboot:
+            failover_members.require_members_for_start(cluster, living)
+            _require_boot_devices(cluster, living)
+        if failover_settings.is_member(root):
+            engine_votes.require_voters_among(root, living)
 
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
@@ -195,12 +228,16 @@ def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], 
     movable = failover_settings.uses_failover(root)
     if movable and own == first and not failover_settings.is_member(root):
         raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+    if movable and failover_members.awaits_other_settings(root, first):
+        raise Error(failover_members.PENDING_SETTINGS, hint="ssi-shutdown -r")
     for number in plan_rolling(living, first, chosen, own, movable=movable):
         if options.dry_run:
             print(f"move the root, reboot {number}" if movable and number == first else f"reboot {number}")
             continue
         if movable:
             _release_member(root, number)
+        if not options.force:
+            ending_nodes.require_no_inhibitor([number], options.timeout / 6)
         _step(root, [number], "reboot", own, limit=options.timeout, force=options.force, rolling=True)
     return 0
 
@@ -256,14 +293,15 @@ def _step(
 ) -> None:
     """Take ``numbers`` down together and wait until they are; in a rolling reboot until they are up again. This is node ``own``.
 
-    A node that does not go down within ``limit`` seconds is an Error, or with ``force`` a line.
+    A node that does not go down within ``limit`` seconds is an Error, or with ``force`` a line; this node is not gone on without.
     """
     print(f"node {remote_commands.format_ranges(numbers)}: {verb}", flush=True)
     started = time.monotonic()
     # A node that hangs answers nothing: these calls take a third of the time at most.
     parallel_commands.run_on_nodes(numbers, [_STATE, SHUTDOWN], timeout=limit / 6)
+    command = ["systemctl", verb, *(["--check-inhibitors=no"] if force else [])]
     try:
-        for answer in parallel_commands.run_on_nodes(numbers, ["systemctl", verb], timeout=limit / 6):
+        for answer in parallel_commands.run_on_nodes(numbers, command, timeout=limit / 6):
             # the connection may end before the answer comes
             if answer.status not in (0, remote_commands.UNREACHED):
                 text = answer.output.decode(errors="replace").strip()
@@ -272,7 +310,7 @@ def _step(
             return  # this process goes with its node
         _wait(root, numbers, lambda word: word in (DOWN, membership.UCLEANUP), limit, "down", started)
     except Error as problem:
-        if not force:
+        if not force or own in numbers:
             raise
         print(f"{problem.message}: going on without it", flush=True)
         return

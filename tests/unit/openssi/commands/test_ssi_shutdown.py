@@ -30,6 +30,7 @@ from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
 from openssi.core import files, run
 from openssi.core.errors import Error
+from openssi.initrd import cpio
 
 
 @dataclass
@@ -43,6 +44,7 @@ class Machines:
     down: set[int] = field(default_factory=set)
     absent: set[int] = field(default_factory=set)
     off: set[int] = field(default_factory=set)
+    inhibited: set[int] = field(default_factory=set)
     copies: list[str] = field(default_factory=list)
     events: list[str] = field(default_factory=list)
 
@@ -60,13 +62,22 @@ class Machines:
         }
 
     def run_on_nodes(self, numbers: Iterable[int], argv: list[str], **_: object) -> list[NodeResult]:
+        if argv[0] == "busctl":
+            return [NodeResult(n, 0, b's "shutdown"' if n in self.inhibited else b's "sleep"') for n in numbers]
         if argv[0] == "systemctl":
+            if refused := self.inhibited.intersection(numbers if "--check-inhibitors=no" not in argv else ()):
+                return [NodeResult(number, 1, b"inhibited") for number in refused]
             self.events += [f"{argv[1]} {number}" for number in numbers]
             self.down, self.absent = set(numbers), set(numbers)
         return []
 
-    def ask_node(self, number: int, argv: list[str]) -> list[str]:
+    def query_votes(self) -> engine_votes.Votes:
+        return engine_votes.Votes(frozenset({1, 2, 3} - self.off), False, 3, 2)
+
+    def ask_node(self, number: int, argv: list[str], **_: object) -> list[str]:
         assert number == self.server
+        if argv[0] == failover_settings.IN_LAYER:
+            return ["fixed=running"]
         if self.failures and self.events:
             self.failures -= 1
             raise Error("no answer")
@@ -103,7 +114,10 @@ def machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machines:
     monkeypatch.setattr(membership, "read_members", played.read_members)
     monkeypatch.setattr(parallel_commands, "run_on_nodes", played.run_on_nodes)
     monkeypatch.setattr(remote_commands, "ask_node", played.ask_node)
+    monkeypatch.setattr(engine_votes, "query_votes", played.query_votes)
     monkeypatch.setattr("time.sleep", lambda _: None)
+    (cluster_tree / failover_settings.SERVED_HERE).parent.mkdir(parents=True)
+    (cluster_tree / failover_settings.SERVED_HERE).touch()
     return played
 
 
@@ -207,9 +221,6 @@ def test_the_nodes_that_stay_up_keep_the_majority(
 ) -> None:
     machines.use_failover()
     machines.off = off
-    monkeypatch.setattr(
-        engine_votes, "query_votes", lambda: engine_votes.Votes(frozenset({1, 2, 3} - off), False, 3, 2)
-    )
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == status
     assert bool(machines.events) == (status == 0)
 
@@ -221,7 +232,6 @@ def test_the_vote_of_a_member_that_shuts_down_is_not_counted_on(
     machines.use_failover()
     members = machines.read_members(machines.root) | {3: Member(3, DOWN, membership.LEFT, "node", "")}
     monkeypatch.setattr(membership, "read_members", lambda _: members)
-    monkeypatch.setattr(engine_votes, "query_votes", lambda: engine_votes.Votes(frozenset({1, 2, 3}), False, 3, 2))
     monkeypatch.setattr(ssi_shutdown, "_UP_S", 0.0)
     assert invoke(monkeypatch, ssi_shutdown, *line.split(), "-t", "0.1") == 1
     assert machines.events == []
@@ -376,6 +386,66 @@ def test_the_power_off_of_one_node_is_waited_for(
     monkeypatch.setattr(ending_nodes, "is_answering", is_answering)
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-n", "3", *more.split()) == status
     assert len(answers) == (2 if more else 0)
+
+
+@pytest.mark.parametrize(("line", "number"), [("-h", 1), ("-r", 3), ("-r -n 3", 3), ("--rolling", 2)])
+def test_a_program_that_inhibits_a_shutdown_stops_it_before_it_begins_unless_it_is_forced(
+    line: str, number: int, machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.inhibited = {number}
+    assert invoke(monkeypatch, ssi_shutdown, *line.split()) == 1
+    assert f"node {number}: a program inhibits" in capsys.readouterr().err
+    assert machines.events == []
+    assert invoke(monkeypatch, ssi_shutdown, *line.split(), "--force") == 0
+    assert any(event.endswith(f" {number}") for event in machines.events)
+
+
+def test_an_init_node_that_stays_up_is_no_success(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_on_nodes(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
+        return [NodeResult(1, 1, b"refused")] if numbers == [1] else machines.run_on_nodes(numbers, argv)
+
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "--force") == 1
+
+
+def test_right_after_a_move_the_new_server_takes_the_cluster_down(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run_interactive(argv: list[str], **_: object) -> int:
+        machines.events += argv[1:3]
+        return 0
+
+    machines.use_failover()
+    (machines.root / failover_settings.SERVED_HERE).unlink()
+    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
+    monkeypatch.setattr("time.sleep", lambda _: setattr(machines, "server", 2))
+    monkeypatch.setattr(run, "run_interactive", run_interactive)
+    assert invoke(monkeypatch, ssi_shutdown, "-h") == 0
+    assert machines.events == ["2", "systemd-run"]
+
+
+def test_no_engine_is_left_behind_on_a_member_that_still_boots(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    members = machines.read_members(machines.root)
+    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(membership, "read_members", lambda _: {n: members[n] for n in (1, 3, 4)})
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
+    assert "node 2: not up, but its engine runs" in capsys.readouterr().err
+    assert machines.events == []
+
+
+@pytest.mark.parametrize(("fixed", "status"), [("running", 0), ("other", 1)])
+def test_settings_that_all_members_must_have_are_not_rolled_out(
+    fixed: str, status: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machines.use_failover()
+    settings = cpio.file_entry(failover_settings.LAYER_SETTINGS, f"fixed={fixed}\n".encode())
+    files.write_file(machines.root / failover_settings.LAYER, cpio.pack_cpio([settings], date=0))
+    assert invoke(monkeypatch, ssi_shutdown, "--rolling") == status
+    assert bool(machines.events) == (status == 0)
 
 
 def test_a_kernel_answers_with_or_without_a_server() -> None:
