@@ -35,9 +35,18 @@ def list_login_programs(root: Path) -> list[str]:
     if any(path.endswith("/iscsistart") for path in paths):
         paths.add("/usr/sbin/iscsid")
     for path in sorted(paths):
-        if (program := root / path.lstrip("/")).exists() and not program.stat().st_mode & stat.S_IROTH:
+        if (program := root / path.lstrip("/")).exists() and not _is_public_file(root, program.resolve()):
             raise Error(
-                f"{root / LOGIN}: {path}: other users cannot read it, but they can read the boot image that would have it",
-                hint=f"move its passwords into {LOGIN.name}, and chmod o+r {path}",
+                f"{root / LOGIN}: {path}: expected a file that all users can read, as they can the boot image that would have it",
+                hint=f"move its passwords into {LOGIN.name}, and install it with mode 755 in /usr/local/sbin",
             )
     return sorted(paths)
+
+
+def _is_public_file(root: Path, path: Path) -> bool:
+    above = [directory for directory in path.parents if root in directory.parents]
+    return (
+        path.is_file()
+        and bool(path.stat().st_mode & stat.S_IROTH)
+        and all(d.stat().st_mode & stat.S_IXOTH for d in above)
+    )

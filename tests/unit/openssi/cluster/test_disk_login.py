@@ -39,11 +39,16 @@ def test_a_script_that_is_public_or_broken_is_refused(tmp_path: Path, text: byte
         disk_login.read_login_script(tmp_path)
 
 
-def test_a_program_that_is_kept_from_users_does_not_go_into_the_public_image(tmp_path: Path) -> None:
-    write_script(tmp_path, b"/usr/local/sbin/san\n")
-    (tmp_path / "usr/local/sbin").mkdir(parents=True)
-    files.write_file(tmp_path / "usr/local/sbin/san", "#!/bin/sh\n", mode=0o700)
-    with pytest.raises(Error, match="/usr/local/sbin/san: other users cannot read it"):
+@pytest.mark.parametrize(("name", "closed"), [("san", "san"), ("san", "."), ("san/login", "san/login")])
+def test_a_program_that_is_kept_from_users_does_not_go_into_the_public_image(
+    name: str, closed: str, tmp_path: Path
+) -> None:
+    write_script(tmp_path, f"/usr/local/sbin/{name}\n".encode())
+    directory = tmp_path / "usr/local/sbin"
+    (directory / name).parent.mkdir(parents=True)
+    files.write_file(directory / name, "#!/bin/sh\n", mode=0o755)
+    if name == "san":
+        assert disk_login.list_login_programs(tmp_path) == ["/usr/local/sbin/san"]
+    (directory / closed).chmod(0o700)
+    with pytest.raises(Error, match="/usr/local/sbin/san: expected a file that all users can read"):
         disk_login.list_login_programs(tmp_path)
-    (tmp_path / "usr/local/sbin/san").chmod(0o755)
-    assert disk_login.list_login_programs(tmp_path) == ["/usr/local/sbin/san"]
