@@ -168,6 +168,13 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
         members.wait_for_equal_copies()
 
 
+def test_right_after_a_move_the_new_server_would_go_down_last(members: Members) -> None:
+    members.needs("on")
+    first = members.server(PAIR)
+    members.ok(f"ssi-failover move && ssi-shutdown -r --dry-run | tail -n 1 | grep 'reboot {3 - first}'", on=first)
+    assert members.server(PAIR) == 3 - first
+
+
 def test_new_times_do_not_reach_one_node_after_the_other(members: Members) -> None:
     members.needs("on")
     members.ok("ssi-shutdown --rolling --dry-run")

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+import time
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -55,10 +56,16 @@ def require_majority_without(root: Path, numbers: Iterable[int], hint: str) -> N
         )
 
 
-def require_voters_among(root: Path, living: Iterable[int]) -> None:
-    """Raise Error if a member votes that is neither ``living`` nor shutting down: its engine would outlast theirs, and keep the maintenance mode."""
-    if unseen := query_votes().nodes - set(living) - ending_nodes.list_ending_nodes(root):
-        raise Error(
-            f"node {format_ranges(sorted(unseen))}: not up, but its engine runs, and would keep the others from serving the root again",
-            hint="wait until it is up, or switch it off; --force goes on",
-        )
+def require_voters_among(root: Path, living: Collection[int], seconds: float) -> None:
+    """Raise Error if a member votes that is not ``living``: its engine would outlast theirs, and keep the maintenance mode.
+
+    One that has left has ``seconds`` to end; it may as well be starting again.
+    """
+    end = time.monotonic() + seconds
+    while unseen := query_votes().nodes.difference(living):
+        if time.monotonic() >= end or not unseen <= ending_nodes.list_ending_nodes(root):
+            raise Error(
+                f"node {format_ranges(sorted(unseen))}: not up, but its engine runs, and would keep the others from serving the root again",
+                hint="repeat the command when it is up or off; --force goes on",
+            )
+        time.sleep(1)

@@ -8,7 +8,7 @@ from pathlib import Path
 from openssi.cluster import failover_settings, moved_filesystems, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.engine_members import MEMBERS_HINT, parse_engine_view
+from openssi.cluster.engine_members import MEMBERS_HINT, EngineView, parse_engine_view
 from openssi.cluster.failover_settings import IN_LAYER, LAYER, LAYER_SETTINGS, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
@@ -65,32 +65,34 @@ def require_no_pending_end(root: Path) -> None:
 
 
 def awaits_other_settings(root: Path, number: int, timeout: float = run.PATIENCE_S) -> bool:
-    """Return True if members boot with settings that the engine on node ``number`` does not have, and cannot be told.
+    """Return True if members boot with settings, or a list of members, that the engine on node ``number`` does not have.
 
     A member that restarts alone mixes them with those that it gets from the others. Error after ``timeout`` seconds.
     """
-    for text in _read_next_layer(root, LAYER_SETTINGS):
-        running = remote_commands.ask_node(number, [IN_LAYER, "cat", f"/{LAYER_SETTINGS}"], timeout=timeout)
-        return parse_engine_view("\n".join(running)).fixed != parse_engine_view(text.decode()).fixed
-    return False
+    target = _read_next_view(root)
+    if target is None:
+        return False
+    lines = remote_commands.ask_node(number, [IN_LAYER, "cat", f"/{MEMBERS}", f"/{LAYER_SETTINGS}"], timeout=timeout)
+    running = parse_engine_view("\n".join(lines))
+    return (running.fixed, running.members) != (target.fixed, target.members)
 
 
-def _read_next_layer(root: Path, name: str) -> list[bytes]:
-    """Return the file ``name`` of the layer that members boot with; an empty list while root failover is off."""
+def _read_next_view(root: Path) -> EngineView | None:
+    """Return the view of the layer that members boot with; None while root failover is off."""
     if not (root / LAYER).exists():
-        return []
+        return None
     segments = codecs.read_segments((root / LAYER).read_bytes(), f"/{LAYER}")
-    return [entry.content for segment in segments for entry in segment.entries if entry.name == name]
+    texts = [entry.content for part in segments for entry in part.entries if entry.name in (MEMBERS, LAYER_SETTINGS)]
+    return parse_engine_view(b"".join(texts).decode())
 
 
 def _list_roles(root: Path, number: int) -> list[bool]:
     """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and this node's."""
     require_no_pending_end(root)
-    lists = _read_next_layer(root, MEMBERS)
+    views = [_read_next_view(root)]
     if failover_settings.is_member(root):
-        lists.append(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S))
-    views = [parse_engine_view(text.decode()) for text in lists]
-    return [view.members[number][1] for view in views if number in view.members]
+        views.append(parse_engine_view(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S).decode()))
+    return [view.members[number][1] for view in views if view and number in view.members]
 
 
 def require_members_for_start(cluster: Cluster, living: Collection[int]) -> None:

@@ -80,6 +80,8 @@ def main(argv: Sequence[str]) -> int:
             raise
         # Without membership it is unknown which nodes are up.
         first, living_numbers = cluster.init_node.number, [node.number for node in cluster.nodes]
+    if failover_settings.uses_failover(root):
+        first = _find_server(cluster, options)
     targets: list[int] = []
     if options.nodes or options.exclude:
         targets = node_sets.choose_nodes(cluster, options.nodes, options.exclude, living_numbers)
@@ -88,13 +90,11 @@ def main(argv: Sequence[str]) -> int:
     if options.rolling:
         return _roll(root, living_numbers, first, targets, options)
     steps = plan_shutdown(living_numbers, first, targets, excluding=bool(options.exclude))
-    if not options.force and not options.dry_run:  # on this node, too: a refusal of the init node might not be seen
-        ending_nodes.require_no_inhibitor([number for step in steps for number in step], options.timeout / 6)
+    # Before it is forwarded, too: a refusal of the init node might not be seen.
+    _require_no_inhibitor([number for step in steps for number in step], options)
     if configuration.this_node_number(root) != first:
         return _forward(first, argv, apart=[first] in steps and not options.dry_run)
     has_engine = [first] in steps and failover_settings.is_member(root)
-    if has_engine and (server := _await_server(root, first, options)) != first:
-        return _forward(server, argv, apart=not options.dry_run)
     if not options.force:
         _check_plan(cluster, steps, first, living_numbers, options)
     off = has_engine and failover_settings.read_failover_settings(root) is None  # from the next start on
@@ -136,19 +136,24 @@ def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:
     return remote_commands.forward_command(first, [*start, "ssi-shutdown", *argv])
 
 
-def _await_server(root: Path, own: int, options: argparse.Namespace) -> int:
-    """Return the init node when it serves the root: this member, ``own``, keeps the role for a while after the root has left."""
+def _find_server(cluster: configuration.Cluster, options: argparse.Namespace) -> int:
+    """Return the node that serves the root with root failover. After a move, the former one keeps the init role for a while."""
+    root, own = cluster.root, configuration.this_node_number(cluster.root)
     end = time.monotonic() + options.timeout
-    while not (root / failover_settings.SERVED_HERE).exists():
-        with suppress(Error):  # --force works without membership
-            if (first := acting_init_node(root)) != own:
-                return first
+    while own and failover_settings.is_member(root):
+        if (root / failover_settings.SERVED_HERE).exists():
+            return own
+        if cluster.init_node.number != own or (options.force and time.monotonic() >= end):
+            break
         if time.monotonic() >= end:
-            if options.force:
-                break
             raise Error(f"node {own}: is the init node, but does not serve the root", hint=_FORCE_HINT)
         time.sleep(0.5)
-    return own
+    return cluster.init_node.number
+
+
+def _require_no_inhibitor(numbers: Sequence[int], options: argparse.Namespace) -> None:
+    if not options.force and not options.dry_run:
+        ending_nodes.require_no_inhibitor(numbers, options.timeout / 6)
 
 
 def _check_plan(
@@ -164,7 +169,7 @@ def _check_plan(
             failover_members.require_members_for_start(cluster, living)
             _require_boot_devices(cluster, living)
         if failover_settings.is_member(root):
-            engine_votes.require_voters_among(root, living)
+            engine_votes.require_voters_among(root, living, options.timeout)
 
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
@@ -230,14 +235,15 @@ def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], 
         raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
     if movable and failover_members.awaits_other_settings(root, first):
         raise Error(failover_members.PENDING_SETTINGS, hint="ssi-shutdown -r")
-    for number in plan_rolling(living, first, chosen, own, movable=movable):
+    numbers = plan_rolling(living, first, chosen, own, movable=movable)
+    _require_no_inhibitor(numbers, options)
+    for number in numbers:
         if options.dry_run:
             print(f"move the root, reboot {number}" if movable and number == first else f"reboot {number}")
             continue
+        _require_no_inhibitor([number], options)
         if movable:
             _release_member(root, number)
-        if not options.force:
-            ending_nodes.require_no_inhibitor([number], options.timeout / 6)
         _step(root, [number], "reboot", own, limit=options.timeout, force=options.force, rolling=True)
     return 0
 

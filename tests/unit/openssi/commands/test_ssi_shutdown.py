@@ -77,7 +77,7 @@ class Machines:
     def ask_node(self, number: int, argv: list[str], **_: object) -> list[str]:
         assert number == self.server
         if argv[0] == failover_settings.IN_LAYER:
-            return ["fixed=running"]
+            return ["1 10.0.0.1 1", "fixed=running"]
         if self.failures and self.events:
             self.failures -= 1
             raise Error("no answer")
@@ -197,6 +197,8 @@ def test_with_root_failover_every_node_is_rebooted_and_none_while_it_serves(
     machines.use_failover()
     machines.copies = ["50 % are copied"] * 8
     (machines.root / "run/ssi/nodenum").write_text(f"{own}\n")
+    if own != 1:
+        (machines.root / failover_settings.SERVED_HERE).unlink()
     if own == 4:
         (machines.root / "run/ssi/failover").unlink()
     assert invoke(monkeypatch, ssi_shutdown, "--rolling", "--dry-run") == 0
@@ -388,7 +390,7 @@ def test_the_power_off_of_one_node_is_waited_for(
     assert len(answers) == (2 if more else 0)
 
 
-@pytest.mark.parametrize(("line", "number"), [("-h", 1), ("-r", 3), ("-r -n 3", 3), ("--rolling", 2)])
+@pytest.mark.parametrize(("line", "number"), [("-h", 1), ("-r", 3), ("-r -n 3", 3), ("--rolling", 3)])
 def test_a_program_that_inhibits_a_shutdown_stops_it_before_it_begins_unless_it_is_forced(
     line: str, number: int, machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -416,34 +418,42 @@ def test_right_after_a_move_the_new_server_takes_the_cluster_down(
         return 0
 
     machines.use_failover()
+    table = machines.root / configuration.TABLE
+    table.write_text(table.read_text().replace("\tP\t0", "\tP\t1", 1))  # node 2 can serve the root
     (machines.root / failover_settings.SERVED_HERE).unlink()
     monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
-    monkeypatch.setattr("time.sleep", lambda _: setattr(machines, "server", 2))
+    monkeypatch.setattr("time.sleep", lambda _: (machines.root / configuration.INITNODE).write_text("2\n"))
     monkeypatch.setattr(run, "run_interactive", run_interactive)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
     assert invoke(monkeypatch, ssi_shutdown, "-h") == 0
-    assert machines.events == ["2", "systemd-run"]
+    assert invoke(monkeypatch, ssi_shutdown, "-h", "-n", "1") == 0
+    assert machines.events == ["2", "systemd-run", "2", "ssi-shutdown"]
 
 
+@pytest.mark.parametrize("cause", [membership.LEFT, ""])
 def test_no_engine_is_left_behind_on_a_member_that_still_boots(
-    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    cause: str, machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     machines.use_failover()
     members = machines.read_members(machines.root)
     monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
-    monkeypatch.setattr(membership, "read_members", lambda _: {n: members[n] for n in (1, 3, 4)})
+    monkeypatch.setattr(membership, "read_members", lambda _: members | {2: Member(2, DOWN, cause, "node", "")})
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
     assert "node 2: not up, but its engine runs" in capsys.readouterr().err
     assert machines.events == []
 
 
-@pytest.mark.parametrize(("fixed", "status"), [("running", 0), ("other", 1)])
+@pytest.mark.parametrize(
+    ("fixed", "more", "status"), [("running", "", 0), ("other", "", 1), ("running", "4 10.0.0.4 0\n", 1)]
+)
 def test_settings_that_all_members_must_have_are_not_rolled_out(
-    fixed: str, status: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
+    fixed: str, more: str, status: int, machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     machines.use_failover()
     settings = cpio.file_entry(failover_settings.LAYER_SETTINGS, f"fixed={fixed}\n".encode())
-    files.write_file(machines.root / failover_settings.LAYER, cpio.pack_cpio([settings], date=0))
+    members = cpio.file_entry(failover_settings.MEMBERS, f"1 10.0.0.1 1\n{more}".encode())
+    files.write_file(machines.root / failover_settings.LAYER, cpio.pack_cpio([settings, members], date=0))
     assert invoke(monkeypatch, ssi_shutdown, "--rolling") == status
     assert bool(machines.events) == (status == 0)
 
