@@ -168,11 +168,11 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
         members.wait_for_equal_copies()
 
 
-def test_right_after_a_move_the_new_server_would_go_down_last(members: Members) -> None:
+def test_the_cluster_restarts_right_after_a_move(members: Members) -> None:
     members.needs("on")
-    first = members.server(PAIR)
-    members.ok(f"ssi-failover move && ssi-shutdown -r --dry-run | tail -n 1 | grep 'reboot {3 - first}'", on=first)
-    assert members.server(PAIR) == 3 - first
+    members.shut_down("ssi-failover move && ssi-shutdown -r -t 1500", on=members.server(PAIR))
+    members.start_members(PAIR)
+    members.wait_for_equal_copies()
 
 
 def test_new_times_do_not_reach_one_node_after_the_other(members: Members) -> None:

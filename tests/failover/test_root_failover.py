@@ -199,9 +199,9 @@ def test_another_node_takes_over_with_all_services_and_the_old_one_comes_back(
     assert answers == nodes.replace(str(lost), "-")
 
 
-def test_the_whole_cluster_is_switched_off_right_after_a_move_and_on(members: Members) -> None:
+def test_the_whole_cluster_is_switched_off_and_on(members: Members) -> None:
     members.needs("on")
-    members.shut_down("ssi-failover move && ssi-shutdown -h -t 1500", on=3)
+    members.shut_down("ssi-shutdown -h -t 1500", on=3)
     members.start_members()
     members.reached.add("started")
 
