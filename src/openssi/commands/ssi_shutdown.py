@@ -34,6 +34,8 @@ _DOWN_S = 180.0
 _UP_S = 900.0
 _SERVES = "still serves the root"
 _FORCE_HINT = "see ssi-failover; --force goes on"
+# Past logind: without polkit it denies --check-inhibitors=no to root, too.
+_FORCED = 'systemctl "$1" || systemctl start --no-block --job-mode=replace-irreversibly "$1.target"'
 _STATE = "/usr/lib/openssi/set-state"
 
 
@@ -305,7 +307,7 @@ def _step(
     started = time.monotonic()
     # A node that hangs answers nothing: these calls take a third of the time at most.
     parallel_commands.run_on_nodes(numbers, [_STATE, SHUTDOWN], timeout=limit / 6)
-    command = ["systemctl", verb, *(["--check-inhibitors=no"] if force else [])]
+    command = ["sh", "-c", _FORCED, "sh", verb] if force else ["systemctl", verb]
     try:
         for answer in parallel_commands.run_on_nodes(numbers, command, timeout=limit / 6):
             # the connection may end before the answer comes

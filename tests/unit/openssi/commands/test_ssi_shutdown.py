@@ -32,6 +32,8 @@ from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.initrd import cpio
 
+VERBS = ("reboot", "poweroff")
+
 
 @dataclass
 class Machines:
@@ -64,10 +66,10 @@ class Machines:
     def run_on_nodes(self, numbers: Iterable[int], argv: list[str], **_: object) -> list[NodeResult]:
         if argv[0] == "busctl":
             return [NodeResult(n, 0, b's "shutdown"' if n in self.inhibited else b's "sleep"') for n in numbers]
-        if argv[0] == "systemctl":
-            if refused := self.inhibited.intersection(numbers if "--check-inhibitors=no" not in argv else ()):
+        if argv[-1] in VERBS:
+            if refused := self.inhibited.intersection(numbers if argv[0] == "systemctl" else ()):
                 return [NodeResult(number, 1, b"inhibited") for number in refused]
-            self.events += [f"{argv[1]} {number}" for number in numbers]
+            self.events += [f"{argv[-1]} {number}" for number in numbers]
             self.down, self.absent = set(numbers), set(numbers)
         return []
 
@@ -147,7 +149,7 @@ def test_after_off_the_nodes_keep_their_filesystems_until_they_are_down(
     lists = []
 
     def run_on_nodes(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
-        if argv[0] == "systemctl":
+        if argv[-1] in VERBS:
             lists.append((numbers, (machines.root / moved_filesystems.LIST).exists()))
         return machines.run_on_nodes(numbers, argv)
 
