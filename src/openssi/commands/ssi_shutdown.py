@@ -145,9 +145,11 @@ def _find_server(cluster: configuration.Cluster, options: argparse.Namespace) ->
     while own and failover_settings.is_member(root):
         if (root / failover_settings.SERVED_HERE).exists():
             return own
-        if cluster.init_node.number != own or (options.force and time.monotonic() >= end):
+        if cluster.init_node.number != own:
             break
         if time.monotonic() >= end:
+            if options.force:
+                break
             raise Error(f"node {own}: is the init node, but does not serve the root", hint=_FORCE_HINT)
         time.sleep(0.5)
     return cluster.init_node.number
