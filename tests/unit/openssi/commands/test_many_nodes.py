@@ -14,7 +14,7 @@ from openssi.cluster.membership import History
 from openssi.commands import cluster, onall, record_transitions, ssi_chnode, ssi_rmnode, ssi_shutdown
 from openssi.core.errors import Error
 
-ONNODE = '#!/bin/sh\nNODE=$1\nexport NODE\nshift\ncase $* in *systemctl*) exit 0 ;; esac\nexec "$@"\n'
+ONNODE = '#!/bin/sh\nNODE=$1\nexport NODE\nshift\ncase $* in *systemctl* | busctl*) exit 0 ;; esac\nexec "$@"\n'
 
 
 @pytest.fixture
