@@ -157,7 +157,9 @@ def recover_cdsl_change(root: Path) -> None:
     new, old = _beside(place, _NEW), _beside(place, _OLD)
     if os.path.lexists(old) and not os.path.lexists(place):
         old.rename(place)
-    if os.path.lexists(place) and not is_cdsl(root, path):
+    # While content lies beside it, the link was in its place last: a program may have replaced it since.
+    has_content = os.path.lexists(new) and not (new.is_symlink() and new.readlink() == cdsl_target(path))
+    if os.path.lexists(place) and not is_cdsl(root, path) and not has_content:
         for copy in _copies(root, path).values():
             _remove(copy)
     _remove(new)

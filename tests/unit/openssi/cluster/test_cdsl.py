@@ -32,6 +32,16 @@ def test_a_local_file_is_a_link_and_every_node_starts_with_a_copy(cluster: Path)
     assert cdsl.make_path_local(cluster, MOTD) == []
 
 
+def test_the_copies_stay_if_a_program_replaces_the_link_after_an_interrupted_change(cluster: Path) -> None:
+    cdsl.make_path_local(cluster, MOTD)
+    (cluster / cdsl.CHANGE).write_text(f"{MOTD}\n")
+    (cluster / "etc/.motd.openssi-new").write_text("half")
+    (cluster / "etc/motd").unlink()
+    (cluster / "etc/motd").write_text("by sed -i\n")
+    cdsl.recover_cdsl_change(cluster)
+    assert (cluster / "cluster/node2/etc/motd").read_text() == "hello\n"
+
+
 def test_a_directory_goes_and_comes_back_with_all_that_is_in_it(cluster: Path) -> None:
     directory = cluster / "var/lib/ntp"
     directory.mkdir(parents=True)
