@@ -74,10 +74,28 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
         copies = [copy for copy in copies if copy.filesystem != volume.filesystem or (running and copy.node == first)]
         copies += _run_mirror_disks(cluster, settings, volume)
         _require_filesystem(volume, first)
+    if running:
+        _require_gone(
+            [copy for copy in settings.copies if all(copy.disk != new.disk or copy.node != new.node for new in copies)]
+        )
     try:
         return replace(settings, copies=tuple(copies))
     except ValueError as problem:
         raise Error(f"--copy: {str(problem).partition(': ')[2]}", hint="see README.drbd") from None
+
+
+def _require_gone(former: Sequence[Copy]) -> None:
+    """Raise Error if a node still has the partition of one of its ``former`` copies.
+
+    Without DRBD it could be mounted by its UUID; and from a boot device that is not written yet, DRBD would fill it, and note that in metadata
+    that are then taken for those of the new one.
+    """
+    for copy in former:
+        if device := _ask(copy.node, ["sh", "-c", '[ ! -e "$1" ] || readlink -f "$1"', "sh", _list_paths(copy)[0]]):
+            raise Error(
+                f"--copy: node {copy.node} still has {device[-1]}, the partition of its former copy",
+                hint="delete it first: see README.drbd, When a disk is replaced",
+            )
 
 
 def _require_filesystem(volume: _Volume, first: int) -> None:

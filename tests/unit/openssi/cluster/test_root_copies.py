@@ -51,7 +51,9 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         match argv:
             case [root_conversion.ROOM, "bytes", _]:
                 text = "4000"
-            case [_, "/lib/failover/mirror", "reconnect", _]:
+            case ["sh", *_, "/dev/disk/by-partuuid/7a-01"]:
+                text = "/dev/sdz1"
+            case [_, "/lib/failover/mirror", "reconnect", _] | ["sh", *_]:
                 text = ""
             case ["blkid", *_, disk]:
                 text = disk[7]
@@ -120,6 +122,28 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
         root_copies.find_copies(cluster, settings, ["1:/dev/sdc1:/dev/sdc2"])
     with pytest.raises(Error, match="on a shared disk"):
         root_copies.find_copies(cluster, SHARED, BOTH)
+
+
+@pytest.mark.usefixtures("asked")
+def test_a_copy_does_not_leave_a_partition_that_is_still_there(cluster: Cluster) -> None:
+    settings = root_copies.find_copies(cluster, SHARED, [BOTH[0], "2:/dev/sdz1:/dev/sdb2"])
+    (cluster.root / "run/ssi").mkdir(parents=True, exist_ok=True)
+    (cluster.root / "run/ssi/failover").touch()
+    assert root_copies.find_copies(cluster, settings, ["2:/dev/sdz1:/dev/sdb2"]) == settings
+    with pytest.raises(Error, match="node 2 still has /dev/sdz1"):
+        root_copies.find_copies(cluster, settings, [BOTH[1]])
+
+
+@pytest.mark.parametrize(("holder", "says"), [("dm-0", b"/dev/b2: in use by dm-0"), ("drbd0", b""), ("", b"")])
+def test_a_partition_without_a_signature_is_not_empty_while_it_is_in_use(
+    holder: str, says: bytes, tmp_path: Path
+) -> None:
+    (tmp_path / "sys/class/block/b2/holders" / holder).mkdir(parents=True)
+    tools = "blkid() { echo 1; }; wipefs() { :; }; blockdev() { echo 9999999; }\n"
+    script = tools + (ROOT / "failover/system/usr/lib/openssi/mirror-disks").read_text()
+    argv = ["sh", "-c", script, "sh", "empty", "/dev/b1", "/dev/b2", "4096"]
+    status, _, errors = run.run_status(argv, env={"OPENSSI_ROOT": str(tmp_path)})
+    assert status == bool(says) and says in errors
 
 
 def test_a_further_filesystem_is_a_further_volume_and_is_mounted_by_that(cluster: Cluster, asked: list[str]) -> None:
