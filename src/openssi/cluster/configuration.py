@@ -279,12 +279,12 @@ def is_init_node(root: Path) -> bool:
 
 
 @contextmanager
-def lock_cluster(root: Path, say: Callable[[str], None] | None = None) -> Iterator[None]:
-    """Hold the lock of the cluster's configuration during the block, against all processes on all nodes.
+def lock_cluster(root: Path, say: Callable[[str], None] | None = None, *, name: str = LOCK) -> Iterator[None]:
+    """Hold the lock of the cluster's configuration, or the file ``name``, during the block, against all processes on all nodes.
 
     When it must wait, ``say`` gets a line with the holder, which may take minutes on a busy machine; default: standard error.
     Error when that one hangs.
     """
     say = say or partial(print, file=sys.stderr)
-    with files.lock_file(root / LOCK, timeout=files.HOLDER_S, waiting=lambda holder: say(f"waiting for {holder}")):
+    with files.lock_file(root / name, timeout=files.HOLDER_S, waiting=lambda holder: say(f"waiting for {holder}")):
         yield

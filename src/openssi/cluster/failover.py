@@ -137,11 +137,19 @@ def list_drivers(
     members: Sequence[Node], settings: FailoverSettings, moved: Sequence[str], warn: Callable[[str], None]
 ) -> list[str]:
     """Return the drivers of the members' watchdogs, of the root's disk and of the filesystems ``moved``, asked on each; Error names a member that lacks one."""
-    drivers = set()
-    watchdog = [] if settings.is_pair(members) else ["watchdog"]
+    watched = [] if settings.is_pair(members) else members
+    watchdogs = {node.number: ask_drivers(node.number, ["watchdog"], warn) for node in watched}
+    # The drivers of the buses on the way follow that of the watchdog.
+    if len({names[0] for names in watchdogs.values() if names} - {"softdog"}) > 1:
+        kinds = ", ".join(f"node {number} {names[0]}" for number, names in watchdogs.items())
+        warn(
+            f"the watchdogs differ ({kinds}): a member that has two of them may use the other one at boot "
+            "(see README.hardmounts, The watchdog)"
+        )
+    drivers = {name for names in watchdogs.values() for name in names}
     for node in members:
-        disks = [*settings.partitions_of(node.number), *moved] if node.initnode else []
-        drivers.update(ask_drivers(node.number, [*watchdog, *disks], warn))
+        if node.initnode:
+            drivers.update(ask_drivers(node.number, [*settings.partitions_of(node.number), *moved], warn))
     return [*sorted(drivers), *([MIRROR_DRIVER] if settings.copies else [])]
 
 
@@ -269,7 +277,8 @@ def finish_removal(root: Path) -> None:
 
 def remove_configuration(root: Path) -> None:
     """Remove what write_configuration() and make_images() have made for the next boot; for the rest see finish_removal()."""
-    (root / failover_settings.SETTINGS).unlink(missing_ok=True)
+    for name in (failover_settings.SETTINGS, failover_settings.LOCK):
+        (root / name).unlink(missing_ok=True)
     shutil.rmtree(root / CONFIGURATION, ignore_errors=True)
     for path in (root / LAYER, root / failover_settings.KEY, *(root / "boot").glob(f"*@{failover_settings.VARIANT}")):
         path.unlink(missing_ok=True)
@@ -290,7 +299,7 @@ def pack_secrets(root: Path) -> bytes:
     entries = [cpio.file_entry(_AUTHKEY, keys[0] if keys else secrets.token_bytes(_KEY_BYTES), 0o400)]
     boards = power_control.read_boards(root)
     if boards:
-        entries.append(cpio.file_entry("etc/failover.power", "".join(board.line for board in boards).encode(), 0o400))
+        entries.append(cpio.file_entry(power_control.IN_IMAGE, "".join(board.line for board in boards).encode(), 0o400))
     for program in sorted({board.words[0] for board in boards if board.kind == "command"}):
         # It may have a password, too.
         entries.append(cpio.file_entry(program.strip("/"), _read_program(root / program.strip("/")), 0o500))

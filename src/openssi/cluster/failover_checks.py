@@ -11,6 +11,7 @@ from openssi.cluster import (
     failover_settings,
     failover_state,
     moved_filesystems,
+    root_disk_boot,
 )
 from openssi.cluster.configuration import Cluster
 
@@ -25,6 +26,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
     settings = failover_settings.read_failover_settings(cluster.root)
     if thorough and settings and not failover.is_layer_current(cluster, settings):
         yield "the members' boot image has older programs than this system", "ssi-failover update"
+    if settings and root_disk_boot.is_grub_in_place(cluster.root):
+        yield root_disk_boot.STILL_STARTS, "ssi-failover update"
     if failover_settings.awaits_restart(cluster.root):
         text = f"root failover {'begins' if settings else 'ends'} with the next restart of the cluster"
         yield text, "ssi-shutdown -r"

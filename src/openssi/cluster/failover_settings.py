@@ -8,18 +8,20 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Sized
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.cluster import power_control
 from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster
+from openssi.cluster.configuration import Cluster, lock_cluster
 from openssi.core import config
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
 from openssi.core.templates import open_templates
 
 SETTINGS = "cluster/etc/failover.toml"
+LOCK = "cluster/etc/failover.lock"
 VARIANT = "failover"  # the members' boot image of each kernel: VERSION@failover
 # Not in that image, which everybody can fetch from the boot server: on the members' own boot devices alone.
 KEY = Path("cluster/etc/openssi-initrd.img-failover-key")
@@ -156,6 +158,16 @@ def read_failover_settings(root: Path) -> FailoverSettings | None:
     """Return the settings of the cluster on the tree ``root``, None when failover is off; Error names a wrong key."""
     path = root / SETTINGS
     return config.read_toml(path, FailoverSettings) if path.exists() else None
+
+
+def lock_members(root: Path, *, dry: bool = False) -> AbstractContextManager[None]:
+    """Return the lock to hold from reading the table until the members' boot devices and engine follow it: an older table would undo a change of the members.
+
+    It holds nothing if ``dry``, or while root failover is off.
+    """
+    if dry or not (root / SETTINGS).exists():
+        return nullcontext()
+    return lock_cluster(root, name=LOCK)
 
 
 def is_member(root: Path) -> bool:

@@ -80,16 +80,18 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
     if members[number].serves:
         raise Error(f"node {number}: serves the root", hint="ssi-failover move first")
     _require_other_node(cluster, number)
+    has_board = _check_engine_board(cluster, number)
     if dry:
         return f"would reset node {number}"
-    if any(board.node == number for board in power_control.read_boards(cluster.root)):
+    if has_board:
         argv, hint = ["fence_power", "reboot", str(number)], _BOARD_HINT
     else:
         argv, hint = ["stonith_admin", "--reboot", f"node{number}", "--timeout", "300"], "does its watchdog work?"
     _sync(cluster, number)
     before = _read_joins()
     start = time.monotonic()
-    status, _, errors = run.run_status([IN_LAYER, *argv], timeout=run.PATIENCE_S)
+    # In a session of its own: an interruption between off and on would leave the node off.
+    status, _, errors = run.run_status(["setsid", "--fork", "--wait", IN_LAYER, *argv], timeout=run.PATIENCE_S)
     if status != 0:
         *_, reason = errors.decode(errors="replace").strip().splitlines() or [f"{argv[0]} has failed"]
         raise Error(f"node {number}: not fenced: {reason}", hint=hint)
@@ -100,6 +102,18 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
     if not lost:
         raise Error(f"node {number}: still runs, though it counts as fenced", hint=hint)
     return f"node {number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
+
+
+def _check_engine_board(cluster: Cluster, number: int) -> bool:
+    """Return True if node ``number`` has a management board; Error if the engine has another one for it than the list."""
+    lines = {board.line for board in power_control.read_boards(cluster.root) if board.node == number}
+    path = failover_settings.find_layer_root(cluster.root) / power_control.IN_IMAGE
+    if lines.difference(path.read_text().splitlines(keepends=True) if path.exists() else []):
+        raise Error(
+            f"node {number}: the engine has another board for it than /{power_control.BOARDS}",
+            hint="ssi-failover update, and the restart if that asks for one",
+        )
+    return bool(lines)
 
 
 def _wait_for_loss(before: Mapping[int, bytes]) -> set[int]:

@@ -15,6 +15,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 
 BOARDS = Path("cluster/etc/failover-power")
+IN_IMAGE = "etc/failover.power"
 AGENT = "/usr/share/openssi/failover/layer/usr/sbin/fence_power"
 _PROGRAMS = {"ipmi": "/usr/bin/ipmitool", "redfish": "/usr/bin/curl"}
 _WORDS = {"ipmi": "ADDRESS USER PASSWORD", "redfish": "URL USER PASSWORD", "command": "PROGRAM"}
@@ -66,7 +67,7 @@ def read_boards(root: Path) -> list[Board]:
 
 
 def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
-    """Raise Error unless each of the ``members`` can ask each of the ``boards`` whether its node is on.
+    """Raise Error unless each of the ``members`` hears from each of the ``boards`` that its node is on.
 
     None asks its own: the engine does not, and a board that shares a port with its machine is out of reach from there.
     """
@@ -80,6 +81,11 @@ def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
                 raise Error(
                     f"node {answer.number}: cannot switch the power of node {board.node}: {text}",
                     hint="see README.hardmounts",
+                )
+            if b"off" in answer.output.splitlines():  # it would count as fenced at once
+                raise Error(
+                    f"node {board.node}: {board.kind} {board.words[0]} says that it is off",
+                    hint=f"if it runs, /{BOARDS} names the board of another machine",
                 )
 
 

@@ -13,6 +13,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi.netboot.kernel_images import kernel_version_key
 
+STILL_STARTS = "root failover is on, but the root's disk can still start a machine: two that mount it destroy it"
 _GRUB, _GRUB_ASIDE = Path("boot/grub"), Path("boot/grub-without-failover")
 
 
@@ -30,6 +31,11 @@ def require_own_network(cluster: Cluster) -> None:
             f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot start it from the root's disk",
             hint=f"ssi-failover move {first} first",
         )
+
+
+def is_grub_in_place(root: Path) -> bool:
+    """Return True if the root's disk can start a machine."""
+    return (root / _GRUB / "grub.cfg").exists()
 
 
 def put_grub_aside(root: Path) -> None:
@@ -53,7 +59,7 @@ def put_grub_back(root: Path) -> None:
 def _keep_one_grub(root: Path) -> None:
     """Remove the /boot/grub that each upgrade of GRUB makes, for its font. One with a menu is from a rescue system, and newer than ours."""
     if (root / _GRUB).is_dir() and (root / _GRUB_ASIDE).is_dir():
-        shutil.rmtree(root / (_GRUB_ASIDE if (root / _GRUB / "grub.cfg").exists() else _GRUB))
+        shutil.rmtree(root / (_GRUB_ASIDE if is_grub_in_place(root) else _GRUB))
 
 
 def _replace_removed_kernels(menu: Path, boot: Path) -> None:

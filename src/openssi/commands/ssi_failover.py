@@ -29,6 +29,7 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
+from openssi.core import run
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
 from openssi.core.network_links import parse_links
@@ -105,12 +106,19 @@ def main(argv: Sequence[str]) -> int:
     if options.action in _CONVERSIONS:
         _CONVERSIONS[options.action](root, print, dry=options.dry_run)
         return 0
-    cluster = configuration.load_cluster(root)
-    settings = failover_settings.read_failover_settings(root)
-    first = cluster.init_node.number
+    first = configuration.load_cluster(root).init_node.number
     # Only the init node knows whether the engine serves the root: others boot without it, or wait for the restart with it.
     if (options.action == "off" or options.copy) and configuration.this_node_number(root) not in (None, first):
         return remote_commands.forward_command(first, ["ssi-failover", *argv])
+    writes = options.action in ("on", "off", "update") and not options.dry_run
+    # A lost login must not leave a node switched off, or root failover half on.
+    with run.interrupted_by_signals(), failover_settings.lock_members(root, dry=not writes):
+        return _answer(configuration.load_cluster(root), options)
+
+
+def _answer(cluster: Cluster, options: argparse.Namespace) -> int:
+    root = cluster.root
+    settings = failover_settings.read_failover_settings(root)
     if options.action == "on":
         return _switch_on(cluster, settings, options)
     if options.action == "takeover":
@@ -218,6 +226,10 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
         if present is None and failover_settings.read_failover_settings(cluster.root):
             _remove(cluster)
             print("root failover stays off", file=sys.stderr)
+            first = cluster.init_node
+            print_warning(
+                f"node {first.number}: start it from the root's disk: {first.bootdev} may have the engine and its keys"
+            )
         elif present is None and not options.dry_run:
             root_conversion.wipe_metadata(cluster)
         raise
@@ -228,6 +240,12 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.N
     """Check that each member can take part, then write what it boots from."""
     dry = options.dry_run
     update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
+    # Settings that were saved before off: external metadata do not tell what was written since without DRBD.
+    if settings.copies and not (options.copy or update.running or (cluster.root / failover_settings.LAYER).exists()):
+        raise Error(
+            f"/{failover_settings.SETTINGS}: key 'copies': root failover was off, so the other copy is old",
+            hint="wipe it, and name each again: ssi-failover on --copy",
+        )
     for line in (
         *failover.list_lost_mounts(cluster),
         *failover.list_shared_swap(cluster.root),
@@ -264,10 +282,7 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     if dry:
         print("! nodes boot without the HA layer, the init node from the root's disk")
         return 0
-    members = {node.number for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)}
     devices = _remove(cluster)
-    for number in sorted(members.intersection(devices.absent)):
-        print_warning(f"node {number}: {failover_update.STILL_HAS_ENGINE}")
     first = cluster.init_node
     print(
         "root failover ends with the next restart of the cluster; do it now, ssi-shutdown -r: "
@@ -283,13 +298,16 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
 
 
 def _remove(cluster: Cluster) -> localboot.DeviceUpdates:
+    members = {node.number for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)}
     with configuration.lock_cluster(cluster.root):
         failover.remove_configuration(cluster.root)
     # While the engine serves the root, it may move, and its disk must not start a machine: ssi-shutdown does the rest.
     if not failover_settings.is_member(cluster.root):
         failover.finish_removal(cluster.root)
     devices = localboot.update_boot_devices(cluster)
-    print("\n".join(devices.lines))
-    failover_update.sync_members_images(cluster.root, print_warning)
     root_conversion.wipe_metadata(cluster)
+    failover_update.sync_members_images(cluster.root, print_warning)
+    print("\n".join(devices.lines))  # not before: the terminal may be gone
+    for number in sorted(members.intersection(devices.absent)):
+        print_warning(f"node {number}: {failover_update.STILL_HAS_ENGINE}")
     return devices

@@ -180,6 +180,8 @@ def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int])
     """Raise Error if root failover begins or ends with this restart, and one of the ``living`` nodes would start as before."""
     if not failover_settings.awaits_restart(cluster.root):
         return
+    if not failover_settings.is_member(cluster.root) and root_disk_boot.is_grub_in_place(cluster.root):
+        raise Error(root_disk_boot.STILL_STARTS, hint="ssi-failover update; --force goes on")
     for node in cluster.nodes:
         if node.number in living and localboot.has_unfinished_update(cluster, node):
             raise Error(

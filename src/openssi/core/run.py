@@ -221,10 +221,16 @@ def stop_program(process: Process, *, grace: float = 5.0) -> None:
 def interrupted_by_signals() -> Iterator[None]:
     """Raise KeyboardInterrupt for SIGTERM and SIGHUP too during the block, so that started programs are ended.
 
-    A signal that is ignored stays so: nohup(1) does that.
+    A signal that is ignored stays so: nohup(1) does that. SIGHUP counts once: a lost terminal sends it by the shell, and by the kernel.
     """
+
+    def interrupt(number: int, _: object) -> None:
+        if number == signal.SIGHUP:
+            signal.signal(number, lambda *_: None)
+        raise KeyboardInterrupt
+
     numbers = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
-    before = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
+    before = {number: signal.signal(number, interrupt) for number in numbers}
     try:
         yield
     finally:

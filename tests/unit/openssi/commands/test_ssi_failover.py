@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 from dataclasses import replace
 from pathlib import Path
 
@@ -92,11 +93,23 @@ def test_what_depends_on_a_running_engine_is_done_on_the_init_node(
     assert machine_tree.picture(tmp_path) == before
 
 
-def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setattr(remote_commands, "ask_node", lambda number, _: ["softdog" if number == 2 else "i6300esb"])
+@pytest.mark.parametrize(
+    ("driver", "says"),
+    [
+        ("softdog", "node 2: its watchdog is softdog"),
+        ("ipmi_watchdog", "the watchdogs differ (node 1 iTCO_wdt, node 2 ipmi_watchdog, node 3 iTCO_wdt)"),
+    ],
+)
+def test_a_member_whose_watchdog_may_not_reset_it_is_named(
+    driver: str, says: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def answer(number: int, argv: list[str]) -> list[str]:
+        return [driver if number == 2 else "iTCO_wdt"] if "watchdog" in argv else []
+
+    monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith("warning: node 2: its watchdog is softdog")
+    assert line.startswith(f"warning: {says}")
 
 
 @pytest.mark.parametrize(
@@ -113,6 +126,8 @@ def test_a_member_with_softdog_is_named(monkeypatch: pytest.MonkeyPatch, capsys:
         ("2 --dry-run", "", [], 0, "its management board answers node 1\nwould reset node 2"),
         ("3 --dry-run", "", [], 0, "node 3: has a watchdog: iTCO_wdt\nwould reset node 3"),
         ("1", "", [], 0, "node 1: serves the root, so it is not reset"),
+        ("2", "says off", [], 1, "node 2: ipmi 10.9.0.2 says that it is off"),
+        ("2", "hangup", ["off 2", "on 2"], 130, "interrupted"),
         ("2", "status", [], 1, "node 1: cannot switch the power of node 2"),
         ("3", "watchdog", [], 1, "node 3: no watchdog"),
         ("2", "watchdog", ["off 2", "on 2"], 0, "node 2: was reset by its management board"),
@@ -143,7 +158,9 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
             given.append(f"watchdog {number}")
         elif argv[0] == power_control.AGENT and argv[1] != "status":
             given.append(" ".join(argv[1:]))
-        return NodeResult(number, 0, b"iTCO_wdt")
+            if trouble == "hangup":
+                signal.raise_signal(signal.SIGHUP)
+        return NodeResult(number, 0, b"off\n" if trouble == "says off" else b"iTCO_wdt")
 
     def read_members(_: Path) -> dict[int, Member]:
         boot = next(boots)
@@ -159,7 +176,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
     monkeypatch.setattr(fence_trial, "_NOTICED_S", 0)
     monkeypatch.setattr(fence_trial, "_BOOT_S", 0)
     assert run_command("ssi-failover", ["test", *words.split()], monkeypatch) == status
-    assert says in capsys.readouterr()[status]
+    assert says in capsys.readouterr()[bool(status)]
     assert given == orders
 
 
@@ -172,6 +189,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
         ("2", "3", "fence_power", "node 3: was lost when node 2 was fenced"),
         ("2", "", "fence_power", "node 2: not fenced: no answer"),
         ("3", "", "stonith_admin", "node 3: still runs"),
+        ("2", "", "", "node 2: the engine has another board"),
         ("2 --dry-run", "", "", "would reset node 2"),
         ("1", "", "", "node 1: serves the root"),
         ("2", "", "", "node 2: expected a member that is ready"),
@@ -191,7 +209,7 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     given: list[str] = []
 
     def answer(argv: list[str], **_: object) -> tuple[int, bytes, bytes]:
-        given.append(argv[1])
+        given.append(argv[argv.index(failover_settings.IN_LAYER) + 1])
         return int("not fenced" in says), b"", b"no answer\n"
 
     def list_members(*_: object, **__: object) -> bytes:
@@ -202,6 +220,10 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     members = [EngineMember(number, online="ready" not in says, serves=number == 1) for number in (1, 2, 3)]
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
     files.write_file(tmp_path / power_control.BOARDS, "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
+    line = f"2 ipmi 10.9.0.{3 if 'another board' in says else 2} admin secret\n"
+    path = failover_settings.find_layer_root(tmp_path) / power_control.IN_IMAGE
+    path.parent.mkdir(parents=True)
+    path.write_text(line)
     monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA layer" not in says)
     monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
     monkeypatch.setattr(engine_votes, "require_majority_without", lambda *_: None)

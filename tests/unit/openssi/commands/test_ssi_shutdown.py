@@ -16,6 +16,7 @@ from openssi.cluster import (
     configuration,
     ending_nodes,
     engine_votes,
+    failover_checks,
     failover_engine,
     failover_settings,
     localboot,
@@ -23,6 +24,7 @@ from openssi.cluster import (
     moved_filesystems,
     parallel_commands,
     remote_commands,
+    root_disk_boot,
 )
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
@@ -170,6 +172,19 @@ def test_root_failover_does_not_begin_or_end_with_an_old_boot_device(
     assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == 1
     assert "node 2: the last update of its boot device" in capsys.readouterr().err
     assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run", "--force") == 0
+
+
+def test_root_failover_does_not_begin_while_the_root_s_disk_can_start_a_machine(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    machines.use_failover()
+    (machines.root / "run/ssi/failover").unlink()
+    (machines.root / "boot/grub").mkdir(parents=True)
+    (machines.root / "boot/grub/grub.cfg").touch()
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == 1
+    assert "can still start a machine" in capsys.readouterr().err
+    problems = failover_checks.list_failover_problems(configuration.load_cluster(machines.root), thorough=False)
+    assert (root_disk_boot.STILL_STARTS, "ssi-failover update") in problems
 
 
 def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:
