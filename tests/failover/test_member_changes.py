@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 
 NODES = small_members.list_nodes("ssww")
 # the nodes that reach the disk, and the witnesses
-STAGES = (((1, 2), (3,)), ((1, 2, 4), ()), ((1, 2), (3,)))
+STAGES = (((1, 2), (3,)), ((1, 2, 4), ()), ((1, 2), (3,)), ((1, 2, 4), (3,)))
 Stage = tuple[SmallMembers, dict[str, str]]
 
 
@@ -49,10 +49,20 @@ def make_stages(project: Project, debian: Path, lab: Lab, switch: PowerSwitch, d
     return stages
 
 
-def change_members(lab: Lab, stages: list[Stage], index: int, online: str) -> None:
-    """Type the steps that lead to stage ``index``, at the members ``online``."""
-    running = engine_members.parse_engine_view(stages[index - 1][1][MEMBERS] + online)
+def query_lists(lab: Lab) -> str:
+    """Return the nodes that corosync and pacemaker have, as parse_engine_view() takes them."""
+    server = lab.machines[find_server(lab)]
+    server.send(f"start echo '<5>LISTS' $(/in-layer sh -c {shlex.quote(engine_members.ASK_LISTS)}) . >/dev/kmsg\n")
+    lists = server.wait(r"\] LISTS (corosync=.*) (pacemaker=.*) \.\s", PATIENCE_S)
+    return f"{lists[1]}\n{lists[2]}\n"
+
+
+def change_members(lab: Lab, stages: list[Stage], old: int, index: int, online: str, *, until: str = "") -> None:
+    """Type the steps from stage ``old`` to stage ``index`` at the members ``online``, or those before the one with the word ``until``."""
+    running = engine_members.parse_engine_view(query_lists(lab) + stages[old][1][MEMBERS] + online)
     for number, argv in engine_members.plan_member_change(running, stages[index][1], find_server(lab)):
+        if until in argv:
+            return
         line = shlex.join(argv).replace(IN_LAYER, "/in-layer").replace(engine_members.CHANGE, f"change{index}")
         lab.machines[number].send(f"start {line}; echo '<5>STEP' $? | cat >/dev/kmsg\n")
         assert lab.machines[number].wait(r"\] STEP (\d+)\s", PATIENCE_S)[1] == "0", line
@@ -68,8 +78,14 @@ def test_members_are_replaced_without_a_pause_and_the_new_ones_do_their_part(pro
         wait_for_writers(lab)
         wait_for_engine(one, "node1 node2 node3")
 
-        change_members(lab, stages, 1, "node1 node2 node3")
-        change_members(lab, stages, 1, "node1 node2")  # as after an interruption
+        # A join is interrupted when corosync counts the new member, and undone.
+        change_members(lab, stages, 0, 3, "node1 node2 node3", until="--wait")
+        assert query_lists(lab).count("node4") == 2
+        change_members(lab, stages, 0, 0, "node1 node2 node3")
+        assert [query_lists(lab).count(name) for name in ("node3", "node4")] == [2, 0]
+
+        change_members(lab, stages, 0, 1, "node1 node2 node3")
+        change_members(lab, stages, 0, 1, "node1 node2")  # as after an interruption
         wait_for_engine(one, "node1 node2")
         four = stages[1][0].start(4)
         wait_for_engine(one, "node1 node2 node4")
@@ -84,7 +100,7 @@ def test_members_are_replaced_without_a_pause_and_the_new_ones_do_their_part(pro
         wait_for_engine(one, "node1 node2")
         assert not lab.machines.pop(4).running
 
-        change_members(lab, stages, 2, "node1 node2")
+        change_members(lab, stages, 1, 2, "node1 node2")
         one.send("start echo '<5>LEFT' $(/in-layer cibadmin --query --scope configuration | grep -c node4)\n")
         assert one.wait(r"\] LEFT (\d+)\s", PATIENCE_S)[1] == "0"
         wait_for_engine(one, "node1 node2")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from xml.etree import ElementTree
@@ -25,7 +26,12 @@ _OF_A_MEMBER = (
 )  # ids in cib.xml.j2
 _OBJECTS = ("primitive", "rsc_location", "fencing-level")
 _WAIT = [IN_LAYER, "crm_resource", "--wait", "--timeout", "300"]
-_QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c 'cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p'"
+ASK_LISTS = (
+    "echo corosync=$(corosync-cmapctl nodelist.node. | grep -o '= node.*'); "
+    """echo pacemaker=$(cibadmin --query --scope nodes | grep -o 'uname="[^"]*')"""
+)
+_ASK_VIEW = f"{ASK_LISTS}; cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p"
+_QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c {shlex.quote(_ASK_VIEW)}"
 # By renames: an agent may read these files at any moment.
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
 _LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
@@ -38,23 +44,32 @@ class EngineView:
     """What an engine knows: each member's address and right to serve the root, by number, and the members that are ``online``.
 
     Two with the same ``fixed`` differ only in what can change while they run. A ``pair`` is two members without a witness.
-    ``volumes`` names the further filesystems with copies.
+    ``volumes`` names the further filesystems with copies. ``voters`` are the nodes that corosync counts, ``nodes`` all that a part
+    of the engine has: both are the members, unless a change was interrupted.
     """
 
     members: Mapping[int, tuple[str, bool]]
     online: frozenset[int]
     fixed: str
     pair: bool
-    volumes: str = ""
+    volumes: str
+    voters: frozenset[int]
+    nodes: frozenset[int]
 
 
 def parse_engine_view(text: str) -> EngineView:
-    """Return the view in ``text``: the layer's MEMBERS and LAYER_SETTINGS, and the line of ``crm_node -p`` if it runs."""
+    """Return the view in ``text``: the layer's MEMBERS and LAYER_SETTINGS, and if it runs what ASK_LISTS and ``crm_node -p`` print."""
     members = {int(number): (ip, able == "1") for number, ip, able in re.findall(r"(?m)^(\d+) (\S+) ([01])$", text)}
-    online = re.findall(r"\d+", " ".join(re.findall(r"(?m)^(?:node\d+ ?)+$", text)))
+    online = _parse_numbers(" ".join(re.findall(r"(?m)^(?:node\d+ ?)+$", text)))
     values = dict(re.findall(r"(?m)^(\w+)=(.*)$", text))
     fixed, volumes = values.get("fixed", ""), values.get("volumes", "")
-    return EngineView(members, frozenset(map(int, online)), fixed, "watchdog" not in values, volumes)
+    voters = _parse_numbers(values.get("corosync", "")) or frozenset(members)
+    nodes = voters.union(members, _parse_numbers(values.get("pacemaker", "")))
+    return EngineView(members, online, fixed, "watchdog" not in values, volumes, voters, nodes)
+
+
+def _parse_numbers(text: str) -> frozenset[int]:
+    return frozenset(map(int, re.findall(r"\d+", text)))
 
 
 def query_engine_view(number: int) -> EngineView | None:
@@ -118,11 +133,11 @@ def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
 def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[MemberStep]:
     """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
 
-    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one.
+    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one, or undoes it.
     """
     target = parse_engine_view(texts[MEMBERS]).members
     staying = [*sorted(running.online & target.keys() - {server}), server]
-    leaving = sorted(running.members.keys() - target.keys())
+    leaving = sorted(running.nodes - target.keys())
     for number in staying:
         yield number, ["sh", "-c", f"{IN_LAYER} sh -c '{_UNPACK}' </{CHANGE}"]
     # Not replaced: it also has what the engine has learnt, such as which copy of the root is old.
@@ -131,13 +146,14 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
         yield from _end_member(number, server, online=number in running.online)
         note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/var/run/removed.{number}; true"  # see list-joined
         yield from ((other, [IN_LAYER, "sh", "-c", note]) for other in staying)
-    if target.keys() != running.members.keys():  # a reload takes the quorum from a node with ssi.alone
+    if target.keys() != running.voters:  # a reload takes the quorum from a node with ssi.alone
         yield server, [IN_LAYER, "corosync-cfgtool", "-R"]
     yield server, [IN_LAYER, "cibadmin", "--delete-all", "--force", "--xpath", _stale_objects(texts)]
     for number in leaving:
         yield server, [IN_LAYER, "crm_node", "--force", "--remove", f"node{number}"]
         yield server, [IN_LAYER, "fence_disk", "off", f"node{number}"]
-    if target.keys() - running.members.keys():  # the engine fences a new member: one that joins meanwhile is reset
+    # The engine fences a new member: one that joins meanwhile is reset.
+    if target.keys() - (running.voters & running.members.keys()):
         yield server, _WAIT
     for number in staying:
         yield number, [IN_LAYER, "mv", f"/{MEMBERS}.last", f"/{MEMBERS}"]

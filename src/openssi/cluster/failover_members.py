@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from openssi.cluster import failover_settings, moved_filesystems, remote_commands
+from openssi.cluster import configuration, failover_settings, moved_filesystems, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.engine_members import MEMBERS_HINT, EngineView, parse_engine_view
@@ -69,7 +69,7 @@ def awaits_other_settings(root: Path, number: int, timeout: float = run.PATIENCE
 
     A member that restarts alone mixes them with those that it gets from the others. Error after ``timeout`` seconds.
     """
-    target = _read_next_view(root)
+    target = read_next_view(root)
     if target is None:
         return False
     lines = remote_commands.ask_node(number, [IN_LAYER, "cat", f"/{MEMBERS}", f"/{LAYER_SETTINGS}"], timeout=timeout)
@@ -77,7 +77,7 @@ def awaits_other_settings(root: Path, number: int, timeout: float = run.PATIENCE
     return (running.fixed, running.members) != (target.fixed, target.members)
 
 
-def _read_next_view(root: Path) -> EngineView | None:
+def read_next_view(root: Path) -> EngineView | None:
     """Return the view of the layer that members boot with; None while root failover is off."""
     if not (root / LAYER).exists():
         return None
@@ -87,11 +87,15 @@ def _read_next_view(root: Path) -> EngineView | None:
 
 
 def _list_roles(root: Path, number: int) -> list[bool]:
-    """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and this node's."""
+    """Return whether node ``number`` may serve the root, for each engine that has it as a member: that of the next boot, and the running one."""
     require_no_pending_end(root)
-    views = [_read_next_view(root)]
+    views = [read_next_view(root)]
     if failover_settings.is_member(root):
         views.append(parse_engine_view(run.output([IN_LAYER, "cat", f"/{MEMBERS}"], timeout=run.PATIENCE_S).decode()))
+    elif views[0]:
+        script = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} cat /{MEMBERS}"
+        lines = remote_commands.ask_node(configuration.load_cluster(root).init_node.number, ["sh", "-c", script])
+        views.append(parse_engine_view("\n".join(lines)))
     return [view.members[number][1] for view in views if view and number in view.members]
 
 

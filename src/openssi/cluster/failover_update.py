@@ -13,6 +13,7 @@ from openssi.cluster import (
     disk_login,
     engine_members,
     failover,
+    failover_members,
     failover_settings,
     localboot,
     moved_filesystems,
@@ -69,6 +70,10 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
     reason = (
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )
+    numbers = [node.number for node in members]
+    # Until the restart, the old members and the new ones could each have a majority.
+    if running and reason and (leaving := running.online.difference(numbers)):
+        raise _cannot_leave(min(leaving), reason)
     moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
     devices = [entry.device for entry in moved if entry.device not in settings.volumes.values()]
     disk_login.list_login_programs(cluster.root)  # for its errors
@@ -77,7 +82,6 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
         failover.require_shared_disk(members, filesystem)
     if not dry:  # it writes a key to the disk, and removes it
         failover.require_reservations(members, settings)
-    numbers = [node.number for node in members]
     boards = power_control.read_boards(cluster.root)
     power_control.check_boards(numbers, [board for board in boards if board.node in numbers])
     for node in failover_settings.list_fenced_by_hand(cluster, settings):
@@ -113,11 +117,23 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     update = plan_failover_update(changed, replace(settings, witnesses=witnesses), warn, dry=dry)
     reason = update.restart_reason if update.running else "the cluster has not restarted since ssi-failover on"
     if before - after and reason:
-        raise Error(
-            f"node {min(before - after)[0]}: cannot leave root failover now: {reason}",
-            hint=engine_members.MEMBERS_HINT,
-        )
+        raise _cannot_leave(min(before - after)[0], reason)
     return update
+
+
+def plan_repeated_join(cluster: Cluster, node: Node, warn: Say, *, dry: bool) -> FailoverUpdate | None:
+    """Return the update if the table lets ``node`` serve the root, but the running engine has not learnt that; else None."""
+    settings = failover_settings.read_failover_settings(cluster.root)
+    if settings is None or not node.initnode or any(other.initnode and not other.bootdev for other in cluster.nodes):
+        return None
+    running = engine_members.query_engine_view(cluster.init_node.number)
+    if running is None or running.members.get(node.number) == (node.ip, True):
+        return None
+    return plan_failover_update(cluster, settings, warn, dry=dry)
+
+
+def _cannot_leave(number: int, reason: str) -> Error:
+    return Error(f"node {number}: cannot leave root failover now: {reason}", hint=engine_members.MEMBERS_HINT)
 
 
 def _list_rights(nodes: Iterable[Node], settings: FailoverSettings) -> Iterator[tuple[int, str]]:
@@ -134,6 +150,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     if not update.running:
         root_copies.require_metadata(cluster, update.settings.copies)
     with configuration.lock_cluster(root):
+        written = failover_members.read_next_view(root)
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:
@@ -146,8 +163,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     for node in update.members:
         for line in localboot.install_boot_device(cluster, node):
             say(f"node {node.number}: {line}")
-    if update.running:
-        _dismiss_former_members(update, update.running, say, warn)
+    _dismiss_former_members(update, written, say, warn)
     root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)
     names = _join(node.number for node in update.members)
@@ -163,12 +179,17 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
         )
 
 
-def _dismiss_former_members(update: FailoverUpdate, running: EngineView, say: Say, warn: Say) -> None:
-    """Take the engine and its key from their boot devices: a majority of former members would serve the root."""
-    nodes = {node.number: node for node in update.cluster.nodes}
-    for number in sorted(running.members.keys() - {node.number for node in update.members}):
-        reachable = number in running.online and number in nodes
-        if not (reachable and localboot.refresh_boot_device(update.cluster, nodes[number], say)):
+def _dismiss_former_members(update: FailoverUpdate, written: EngineView | None, say: Say, warn: Say) -> None:
+    """Take the engine and its key from their boot devices: a majority of former members would serve the root.
+
+    ``written`` is the view of the layer that the devices had so far.
+    """
+    running = update.running
+    former = {number for view in (running, written) if view for number in view.nodes}
+    down = running.members.keys() - running.online if running else set()
+    nodes = {node.number: node for node in update.cluster.nodes if node.bootdev and node.number not in down}
+    for number in sorted(former - {node.number for node in update.members}):
+        if not (number in nodes and localboot.refresh_boot_device(update.cluster, nodes[number], say)):
             warn(f"node {number}: {STILL_HAS_ENGINE}")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
@@ -52,11 +52,16 @@ def main(argv: Sequence[str]) -> int:
     """Ask for missing options, change the node's line, and make its boot device bootable."""
     options = _parser().parse_args(argv)
     root = root_directory()
-    cluster = configuration.load_cluster(root)
     if options.node is None:
         if not prompt.at_console():
             raise Error("no node named", hint="ssi-chnode NODE --device DEVICE")
-        _ask(cluster, Console(), options)
+        _ask(configuration.load_cluster(root), Console(), options)
+    with failover_settings.lock_members(root, dry=options.dry_run):
+        return _change(configuration.load_cluster(root), options)
+
+
+def _change(cluster: Cluster, options: argparse.Namespace) -> int:
+    root = cluster.root
     node = cluster.find(options.node)
     device = options.device
     if device and device != "none" and (node != cluster.init_node or cluster.settings.root_failover):
@@ -66,6 +71,8 @@ def main(argv: Sequence[str]) -> int:
     node_requests.check_changed_node(cluster, changed, options.nodename)
     table = [changed if other == node else other for other in cluster.nodes]
     update = failover_update.plan_table_change(cluster, table, print_warning, dry=options.dry_run)
+    if changed == node and (options.failover or device):
+        update = failover_update.plan_repeated_join(cluster, node, print_warning, dry=options.dry_run)
     if update and changed.ip != node.ip:
         raise Error(f"node {node.number}: joins root failover", hint="change its address first, and restart it")
     if options.dry_run:
@@ -81,23 +88,28 @@ def main(argv: Sequence[str]) -> int:
     if changed != node or options.nodename:
         changed = nodes.change_node(root, node, changed, options.nodename, print)
         print(f"node {node.number}: {changed.line.strip()}")
-    elif not device:
+    elif not device and not update:
+        with configuration.lock_cluster(root):  # the same command may have failed after it wrote the table
+            nodes.refresh_cluster(root, print)
         print("nothing changed")
     if update and changed.initnode:
         failover_update.apply_failover_update(update, print, print_warning)
     elif device and device != "none":
         _install_device(configuration.load_cluster(root), changed, options.device)
-    if _leaves_engine_behind(root, node, changed):
-        print_warning(f"node {node.number}: if {node.bootdev} still exists, erase it: it has the engine and its key")
+    for line in _list_device_warnings(root, node, changed, written=bool(device)):
+        print_warning(line)
     for line in failover_members.list_next_steps(changed) if changed.initnode and not node.initnode else ():
         print(line)
     return 0
 
 
-def _leaves_engine_behind(root: Path, node: Node, changed: Node) -> bool:
-    """Return True if a member has got another boot device; a label might name the same one."""
+def _list_device_warnings(root: Path, node: Node, changed: Node, *, written: bool) -> Iterator[str]:
+    """Yield a line for what a boot device still has of ``node``; the present one was ``written`` just now, or not."""
     uuids = {name for name in (node.bootdev, changed.bootdev) if name and name.startswith("UUID=")}
-    return len(uuids) == 2 and failover_settings.takes_part(root, node)
+    if len(uuids) == 2 and failover_settings.takes_part(root, node):  # a label might name the same device
+        yield f"node {node.number}: if {node.bootdev} still exists, erase it: it has the engine and its key"
+    if changed.ip != node.ip and changed.bootdev and not written:
+        yield f"node {node.number}: {changed.bootdev} still has the address {node.ip}: let it boot from the network once"
 
 
 def _install_device(cluster: Cluster, node: Node, name: str) -> None:

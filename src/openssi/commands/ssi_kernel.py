@@ -58,14 +58,21 @@ def main(argv: Sequence[str]) -> int:
         print("\n".join([*lines, *localboot.list_device_updates(cluster)] if lines else ["nothing changes"]))
         return 0
     moved: list[str] = []
+
+    def say(line: str) -> None:
+        print(line, flush=True)  # at once: after a failure, back would choose the other kernel again
+        moved.append(line)
+
     with configuration.lock_cluster(root):
         cluster = configuration.load_cluster(root)
-        changes = boot_services.sync_boot_server(cluster, _changed_settings(cluster, options), say=moved.append)
-    devices = localboot.update_boot_devices(cluster)
-    lines = [*moved, *devices.lines]
+        changes = boot_services.sync_boot_server(cluster, _changed_settings(cluster, options), say=say)
+    with failover_settings.lock_members(root):
+        devices = localboot.update_boot_devices(configuration.load_cluster(root))
+    lines = list(devices.lines)
     if changes.stale:
         lines.append("Nodes that are up follow when they boot next: ssi-shutdown --rolling, or --rolling -w NODES")
-    print("\n".join(lines or ["nothing changed"]))
+    if lines or not moved:
+        print("\n".join(lines or ["nothing changed"]))
     devices.require_written()
     return 0
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -9,11 +10,14 @@ from openssi.cluster import (
     configuration,
     differences,
     failover_members,
+    failover_settings,
     failover_update,
     node_sets,
     nodes,
     placement,
 )
+from openssi.cluster.clustertab import Node
+from openssi.cluster.configuration import Cluster
 from openssi.cluster.ending_nodes import require_down
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -34,6 +38,11 @@ def main(argv: Sequence[str]) -> int:
     """Remove the nodes from the table, with all files of their own."""
     options = _parser().parse_args(argv)
     root = root_directory()
+    with failover_settings.lock_members(root, dry=options.dry_run):
+        return _remove(root, options)
+
+
+def _remove(root: Path, options: argparse.Namespace) -> int:
     cluster = configuration.load_cluster(root)
     targets = [cluster.node(number) for number in node_sets.find_nodes(cluster, options.node)]
     if not targets:
@@ -51,13 +60,12 @@ def main(argv: Sequence[str]) -> int:
         for node in targets:
             print("\n".join(differences.remove_difference(cluster, node.number)))
         return 0
-    for node in targets:
-        if not options.force:
-            require_down(cluster, node, print)
+    _require_removable(cluster, targets, force=options.force)
     if prompt.at_console() and not options.yes:
         labels = ", ".join(f"node {node.number} ({cluster.name_of(node.number)})" for node in targets)
         if not Console().yes(f"Remove {labels} with its files in /cluster", default=False):
             return 1
+        _require_removable(configuration.load_cluster(root), targets, force=options.force)  # the answer may take hours
     # A faulty file is named before the first change.
     port_weights.read_cvip_settings(root)
     placement.read_loadlevel_settings(root)
@@ -65,10 +73,18 @@ def main(argv: Sequence[str]) -> int:
         failover_update.apply_failover_update(update, print, print_warning)
     for node in targets:
         name = cluster.name_of(node.number)
+        _forget_settings(root, node.number)  # first: without the node, the command cannot be repeated
         nodes.remove_node(root, node.number, print)
-        _forget_settings(root, node.number)
         print(f"node {node.number} ({name}) is out of the cluster")
     return 0
+
+
+def _require_removable(cluster: Cluster, targets: Sequence[Node], *, force: bool) -> None:
+    for node in targets:
+        if node not in cluster.nodes:
+            raise Error(f"node {node.number}: another command has changed it meanwhile", hint="cluster -v")
+        if not force:
+            require_down(cluster, node, print)
 
 
 def _forget_settings(root: Path, number: int) -> None:

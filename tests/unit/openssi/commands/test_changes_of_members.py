@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import shutil
+import signal
+import sys
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -15,7 +18,9 @@ from openssi.cluster import (
     configuration,
     engine_members,
     failover,
+    failover_members,
     failover_settings,
+    failover_update,
     localboot,
     nodes,
     obstacles,
@@ -43,9 +48,11 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "etc/clustertab").write_text(table)
     nodes.add_node(tmp_path, NodeRequest(4, "52:54:00:00:00:04", "10.0.0.4", "P", "venus"))
     (tmp_path / failover_settings.SETTINGS).write_text(SETTINGS.text)
+    (tmp_path / failover_settings.LOCK).touch(0o600)
     files.write_file(tmp_path / LAYER, cpio.pack_cpio([cpio.file_entry("etc/failover.members", MEMBERS)], date=0))
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     monkeypatch.setattr(obstacles, "require_free_addresses", lambda *_: None)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda *_: MEMBERS.decode().splitlines())
     return tmp_path
 
 
@@ -76,7 +83,10 @@ class Engine:
         if self.failing in argv:
             raise Error("lost")
         self.orders.append((f"{number}: {' '.join(argv)}", (self.root / "etc/clustertab").read_text()))
-        return self.view.splitlines() if "crm_node -p" in argv[-1] else []
+        if "mv" in argv and (target := failover_members.read_next_view(self.root)):
+            lines = [f"{node} {ip} {int(able)}\n" for node, (ip, able) in target.members.items()]
+            self.view = "".join(lines) + re.sub(r"(?m)^\d.*\n", "", self.view)
+        return self.view.splitlines() if argv[-1].startswith("[ ! -e /run/ssi/failover ]") else []
 
     def asked(self, words: str) -> list[int]:
         return [int(order[0]) for order, _ in self.orders if words in order]
@@ -155,7 +165,7 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
     assert engine.asked("crm_resource --wait") == [1]  # for the fence of the new member
     assert (engine.asked("boot device"), engine.asked("cpio")) == ([1, 2, 3, 4], [2, 3, 1])
     table = (engine.root / "etc/clustertab").read_text()
-    assert {lines for order, lines in engine.orders if "cibadmin" in order} == {table}
+    assert {lines for order, lines in engine.orders if "cibadmin --modify" in order} == {table}
 
     engine.start("node1 node2 node3 node4")
     engine.failing = "corosync-cfgtool"
@@ -198,7 +208,7 @@ def test_an_update_leaves_its_quorum_to_a_node_that_serves_alone(
 ) -> None:
     engine.start("node1")
     assert call("ssi-failover update", monkeypatch) == 0
-    assert engine.asked("cibadmin") and not engine.asked("corosync-cfgtool")
+    assert engine.asked("cibadmin --modify") and not engine.asked("corosync-cfgtool")
 
 
 def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
@@ -209,7 +219,7 @@ def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
 
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert call("ssi-failover update", monkeypatch) == 0
-    assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("cibadmin")
+    assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("cibadmin --modify")
 
 
 def test_two_new_members_join_when_both_have_a_boot_device(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -228,6 +238,109 @@ def test_a_witness_is_replaced_and_then_removed(engine: Engine, monkeypatch: pyt
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
     assert (engine.asked("boot device"), engine.asked("failover/end")) == ([4, 1, 2, 4, 3], [3])
     assert call("ssi-rmnode 3 --force", monkeypatch) == 0
+
+
+def test_no_witness_is_replaced_while_the_engine_waits_for_a_restart(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
+    (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, token_ms=4000).text)
+    assert call("ssi-failover on --witness 4", monkeypatch) == 1
+    assert "node 3: cannot leave root failover now" in capsys.readouterr().err
+    assert engine.asked("boot device") == [4]
+    # One that is lost for good would hold up each update, and so the restart.
+    engine.view = engine.view.replace("node3", "")
+    assert call("ssi-failover on --witness 4", monkeypatch) == 0
+    assert "node 3: its boot device still has the engine" in capsys.readouterr().err
+
+
+def test_a_witness_that_is_replaced_before_the_first_start_loses_the_engine(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine.view = ""
+    monkeypatch.setattr(failover, "keep_card", lambda _: None)
+    assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
+    assert call("ssi-failover on --witness 4", monkeypatch) == 0
+    assert engine.asked("boot device") == [4, 1, 2, 4, 3]
+
+
+def test_a_join_that_has_failed_is_finished_when_it_is_repeated(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine.failing = "boot device"
+    assert call(JOIN, monkeypatch) == 1
+    engine.failing = "no word"
+    assert call(JOIN, monkeypatch) == 0 and engine.asked("corosync-cfgtool") == [1]
+    engine.start("node1 node2 node3")
+    assert call(JOIN, monkeypatch) == 0 and engine.asked("boot device") == [4]
+
+
+@pytest.mark.parametrize(("voters", "reloads"), [("node1 node2 node3", []), ("node1 node2 node3 node4", [1])])
+def test_a_join_that_was_interrupted_is_undone_in_each_part_of_the_engine(
+    voters: str, reloads: list[int], engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine.failing = "--wait"
+    assert call(JOIN, monkeypatch) == 1
+    engine.failing, engine.view = "no word", f"corosync={voters}\npacemaker=node1 node2 node3 node4\n{engine.view}"
+    engine.orders.clear()
+    assert call("ssi-chnode 4 --no-failover", monkeypatch) == 0
+    assert (engine.asked("corosync-cfgtool"), engine.asked("--remove node4")) == (reloads, [1])
+    assert engine.asked("boot device") == [1, 2, 3, 4]
+
+
+def test_a_node_without_the_engine_asks_it_whether_a_member_has_left(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call(JOIN, monkeypatch) == 0
+    engine.start("node1 node2 node3 node4")
+    engine.failing = "boot device"
+    assert call("ssi-rmnode 3 --force", monkeypatch) == 1
+    assert call("ssi-rmnode 3 --force", monkeypatch) == 1
+    assert "the engine would still count on it" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "line", [JOIN, "ssi-rmnode 3 --force", "ssi-failover update", "ssi-ksync", "ssi-kernel set --arguments quiet"]
+)
+def test_no_other_command_changes_the_members_while_one_plans_that(
+    line: str, tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def plan(*_: object, **__: object) -> None:
+        script = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'a'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        raise Error(run.run_status([sys.executable, "-c", script, tree / failover_settings.LOCK])[2].decode())
+
+    monkeypatch.setattr(localboot, "stable_device_name", lambda *words: words[-1])
+    monkeypatch.setattr(failover_update, "plan_failover_update", plan)
+    monkeypatch.setattr(localboot, "update_boot_devices", plan)
+    assert call(line, monkeypatch) == 1
+    assert "BlockingIOError" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
+def test_root_failover_stays_off_when_the_login_is_lost(
+    number: int, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    failover.remove_configuration(engine.root)
+    engine.view = ""
+    monkeypatch.setattr(failover, "find_root_device", lambda: SETTINGS.device)
+    monkeypatch.setattr(failover, "keep_card", lambda _: signal.raise_signal(number))
+    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [1, 2])
+    assert call("ssi-failover on --witness 3", monkeypatch) == 130
+    assert failover_settings.read_failover_settings(engine.root) is None
+    warnings = capsys.readouterr().err
+    assert "UUID=1 may have the engine" in warnings and "node 3: its boot device still has the engine" in warnings
+
+
+@pytest.mark.parametrize("line", ["ssi-failover on", "ssi-failover update"])
+def test_copies_in_settings_that_were_saved_before_off_are_not_taken_for_equal(
+    line: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    failover.remove_configuration(engine.root)
+    engine.view = ""
+    copies = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
+    (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, copies=copies).text)
+    assert call(line, monkeypatch) == 1
+    assert "the other copy is old" in capsys.readouterr().err and not engine.asked("boot device")
 
 
 def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(

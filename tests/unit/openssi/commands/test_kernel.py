@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from support import machine_tree
@@ -89,6 +90,15 @@ def test_an_update_of_the_chosen_package_reaches_nodes_and_is_said(cluster_tree:
     (cluster_tree / f"boot/openssi-initrd.img-{BACKPORT}").unlink()
     run("ssi-ksync")
     assert booted(cluster_tree) == [NEW] * 3
+
+
+def test_a_new_choice_is_printed_although_the_command_fails(
+    cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    install(cluster_tree, NEW)
+    monkeypatch.setattr(localboot, "update_boot_devices", Mock(side_effect=KeyboardInterrupt))
+    assert run_command("ssi-kernel", ["set", NEW], monkeypatch) == 130
+    assert f"nodes boot Linux {NEW} from now on" in capsys.readouterr().out
 
 
 def test_back_stays_back_although_the_package_is_newer(cluster_tree: Path, run: Run) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Interface
 from pathlib import Path
@@ -27,7 +28,8 @@ from openssi.cluster import (
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
 from openssi.cluster.placement import LoadlevelSettings
-from openssi.commands import exchange_loads, refresh, ssi_addnode, ssi_rmnode
+from openssi.commands import exchange_loads, refresh, ssi_addnode, ssi_chnode, ssi_rmnode
+from openssi.core import prompt
 from openssi.core.errors import Error
 from openssi.cvip import port_weights
 from openssi.cvip.port_weights import CvipSettings, PortWeight
@@ -256,10 +258,50 @@ def test_the_next_node_with_a_number_inherits_no_settings(tree: Path, monkeypatc
     rules = (PortWeight(80, 80), PortWeight(81, 81, nodes=(1, 2)), PortWeight(82, 82, nodes=(2,)))
     port_weights.write_cvip_settings(tree, CvipSettings((1, 2), rules))
     (tree / placement.SETTINGS).write_text(LoadlevelSettings(off=(2,), refuse=(1, 2)).text)
-    assert invoke(monkeypatch, ssi_rmnode, "2", "--yes", "--force") == 0
+    monkeypatch.setattr(nodes, "refresh_cluster", Mock(side_effect=Error("the disk is full")))
+    assert invoke(monkeypatch, ssi_rmnode, "2", "--yes", "--force") == 1 and numbers(tree) == [1]
     kept = (PortWeight(80, 80), PortWeight(81, 81, nodes=(1,)))
     assert port_weights.read_cvip_settings(tree) == CvipSettings((1,), kept)
     assert placement.read_loadlevel_settings(tree) == LoadlevelSettings(refuse=(1,))
+
+
+@pytest.mark.parametrize("says", ["node 2 (earth) is UP", "another command has changed it"])
+def test_a_node_is_looked_at_again_after_the_question(
+    says: str, tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def answer(*_: object, **__: object) -> bool:
+        if "UP" in says:
+            seen(tree, "alive", UP)
+        else:
+            nodes.remove_node(tree, 2)
+            nodes.add_node(tree, replace(EARTH, mac="52:54:00:00:00:22"))
+        return True
+
+    seen(tree, "failed", UP)
+    monkeypatch.setattr(prompt, "at_console", lambda: True)
+    monkeypatch.setattr(ssi_rmnode, "Console", lambda: Mock(yes=answer))
+    assert invoke(monkeypatch, ssi_rmnode, "2") == 1
+    assert says in capsys.readouterr().err and numbers(tree) == [1, 2]
+
+
+def test_a_change_that_has_failed_after_the_table_is_finished_when_it_is_repeated(
+    tree: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    words = ("2", "--mac", "52:54:00:00:00:22")
+    with monkeypatch.context() as patch:
+        patch.setattr(nodes, "refresh_cluster", Mock(side_effect=Error("the disk is full")))
+        assert invoke(monkeypatch, ssi_chnode, *words) == 1
+    assert invoke(monkeypatch, ssi_chnode, *words) == 0
+    assert (tree / dhcp.TREE / "pxelinux.cfg/01-52-54-00-00-00-22").exists()
+
+
+def test_a_boot_device_with_the_old_address_is_named(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    node = configuration.load_cluster(tree).node(2)
+    nodes.change_node(tree, node, replace(node, bootdev="UUID=2"))
+    assert invoke(monkeypatch, ssi_chnode, "2", "--ip", "10.0.0.77", "--force") == 0
+    assert f"UUID=2 still has the address {node.ip}:" in capsys.readouterr().err
 
 
 def test_loads_are_exchanged_on_while_the_table_is_faulty(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
