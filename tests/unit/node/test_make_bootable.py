@@ -226,7 +226,7 @@ def test_uefi_gets_debians_signed_loaders_and_the_name_that_the_firmware_looks_f
     bench.uefi()
     (bench.disk / "vmlinuz-6.1.1").touch()
     status, lines = bench.call("UUID=ABCD-1234", *files)
-    assert (status, lines[-1]) == (0, "removed vmlinuz-6.1.1")
+    assert (status, lines[0]) == (0, "removed vmlinuz-6.1.1")
     assert bench.log() == [
         "mv vmlinuz-6.12.2", "mv openssi-initrd.img-6.12.2",
         "mv EFI/BOOT/grubx64.efi", "mv EFI/debian/grub.cfg", "mv EFI/BOOT/BOOTX64.EFI",
@@ -259,6 +259,21 @@ def test_a_full_device_keeps_what_it_has(bench: Bench, files: list[Path]) -> Non
     assert lines[-1].endswith("/dev/sda1: can't write openssi-initrd.img-6.12.2: no space, or a write error")
     assert bench.names() == before
     assert (bench.disk / "openssi-initrd.img-6.12.2").read_text() == "boot/openssi-initrd.img-6.12.2\n"
+
+
+def test_a_removed_kernel_makes_room_but_the_one_that_the_device_starts_goes_last(
+    bench: Bench, files: list[Path]
+) -> None:
+    bench.uefi()
+    configuration = files[0].read_text()
+    files[0].write_text(configuration.replace("6.12.2", "6.12.1") + configuration.replace("6.12.2", "6.12.0"))
+    assert bench.call("/dev/sda1", files[0])[0] == 0
+    for name in ("vmlinuz-6.12.0", "vmlinuz-6.12.1", "openssi-initrd.img-6.12.1"):
+        (bench.disk / name).touch()
+    files[0].write_text(configuration)
+    _, lines = bench.call("/dev/sda1", *files)
+    assert lines[0] == "removed vmlinuz-6.12.0"
+    assert lines[-2:] == ["removed vmlinuz-6.12.1", "removed openssi-initrd.img-6.12.1"]
 
 
 def test_bios_gets_grub_in_the_boot_record_once_with_the_modules_that_start_a_kernel(
