@@ -13,7 +13,7 @@ from support.member_consoles import find_server, switch_all_off, type_in_layer, 
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import moved_filesystems
+from openssi.cluster import fstab, moved_filesystems
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core import run
 from openssi.core.qemu import Machine
@@ -39,7 +39,7 @@ def list_problems(lab: Lab, first: str = "true") -> list[str]:
     """Return the beginning of each line of the status, after the command ``first`` on the server."""
     server = lab.machines[find_server(lab)]
     lines = ask_layer(server, f"flock /var/run/disks.lock true; {first}; {moved_filesystems.SERVED}")
-    table = (lab.directory / "root" / moved_filesystems.LIST).read_text()
+    table = (lab.directory / "root" / fstab.MOVED_LIST).read_text()
     return [line.partition(":")[0] for line in moved_filesystems.compare_served(table, lines)]
 
 

@@ -105,7 +105,10 @@ def has_current_exports(cluster: Cluster) -> bool:
 
 
 def _exported_points(cluster: Cluster) -> list[str]:
-    return fstab.exported_mount_points(read_text_or_empty(cluster.root / "etc/fstab"), cluster.init_node.number)
+    points = fstab.exported_mount_points(read_text_or_empty(cluster.root / "etc/fstab"), cluster.init_node.number)
+    # The HA layer mounts these until ssi-failover update, whatever /etc/fstab says.
+    moved = fstab.parse_fstab(read_text_or_empty(cluster.root / fstab.MOVED_LIST))
+    return sorted({*points, *(entry.point for entry in moved)})
 
 
 def _node_addresses(cluster: Cluster) -> list[str]:

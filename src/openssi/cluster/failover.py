@@ -82,13 +82,15 @@ def require_shared_boot(root: Path) -> None:
 
 
 def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
-    """Yield a line for each disk's filesystem in /etc/fstab that no node mounts with root failover, and one for the init node's others."""
+    """Yield a line for each disk's filesystem in /etc/fstab that no node mounts with root failover, or without its limits, and one for the init node's others."""
     text = (cluster.root / "etc/fstab").read_text(errors="replace")
     lost = []
     for entry in fstab.parse_fstab(text):
         on_disk = entry.device.startswith(("/dev/", "UUID=", "LABEL=", "PARTUUID="))
         if entry.moves:
             lost.append(entry.point)
+            if limits := [option for option in entry.options if option in ("nosuid", "nodev", "noexec")]:
+                yield f"/etc/fstab: {entry.point}: {','.join(limits)}: without effect, since each node reaches it through the root's NFS"
         elif on_disk and entry.point != "/" and entry.nodes is None:
             lost.append(entry.point)
             yield f"/etc/fstab: {entry.point}: mounted on no node with root failover: move it onto the root, or give it x-ssi.node="
@@ -197,7 +199,7 @@ def write_configuration(
         *_image_changes(cluster.root, drivers),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
         FileChange(failover_settings.SETTINGS, keep_comments(cluster.root / failover_settings.SETTINGS, settings.text)),
-        FileChange(moved_filesystems.LIST, moved_filesystems.format_list(moved)),
+        FileChange(fstab.MOVED_LIST, moved_filesystems.format_list(moved)),
         FileChange(_CHRONY.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)),
         FileChange(_CHRONY.format("node"), chrony_node_text(cluster.service_address)),
         FileChange(str(failover_settings.KEY), pack_secrets(cluster.root), mode=0o600),
@@ -270,7 +272,7 @@ def keep_card(cluster: Cluster) -> None:
 
 def finish_removal(root: Path) -> None:
     """Remove what the nodes need as long as the HA layer serves them, and let the root's disk start a machine again."""
-    for name in (moved_filesystems.LIST, _CHRONY.format("init"), _CHRONY.format("node")):
+    for name in (fstab.MOVED_LIST, _CHRONY.format("init"), _CHRONY.format("node")):
         (root / name).unlink(missing_ok=True)
     root_disk_boot.put_grub_back(root)
 

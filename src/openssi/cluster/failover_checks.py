@@ -35,7 +35,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
         state = failover_state.query_failover_state(settings, timeout=_TIMEOUT_S)
         for line in failover_state.list_failover_warnings(cluster, state, timeout=_TIMEOUT_S):
             yield line, "see ssi-failover"
-        if thorough and state.server and failover_members.awaits_other_settings(cluster.root, state.server, _TIMEOUT_S):
+        online = [member.number for member in state.members if member.online and thorough]
+        if any(failover_members.awaits_other_settings(cluster.root, number, _TIMEOUT_S) for number in online):
             yield failover_members.PENDING_SETTINGS, "ssi-shutdown -r"
         for number in failover_engine.list_successors(state.members, cluster.root_capable) if thorough else []:
             for line in moved_filesystems.list_unusable_disks(cluster, settings, number, _TIMEOUT_S):

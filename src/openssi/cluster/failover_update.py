@@ -150,19 +150,19 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     if not update.running:
         root_copies.require_metadata(cluster, update.settings.copies)
     with configuration.lock_cluster(root):
-        written = failover_members.read_next_view(root)
+        written, mounted = failover_members.read_next_view(root), moved_filesystems.read_moved(root)
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:
-        moved_filesystems.mount_moved(cluster)
+        moved_filesystems.mount_moved(cluster, mounted)
         for line in moved_filesystems.list_filesystem_problems(cluster, cluster.init_node.number):
             warn(line)
     else:
         failover.keep_card(cluster)
     failover.make_images(root)
-    for node in update.members:
-        for line in localboot.install_boot_device(cluster, node):
-            say(f"node {node.number}: {line}")
+    # All are tried: one that is left out would boot with other settings, and nothing would name it.
+    if failed := [node.number for node in update.members if not localboot.refresh_boot_device(cluster, node, say)]:
+        raise Error(f"node {_join(failed)}: the boot device is not up to date", hint="mend it, and repeat the command")
     _dismiss_former_members(update, written, say, warn)
     root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from openssi.core.errors import Error
 
 OPTION = "x-ssi.node="
+MOVED_LIST = "cluster/etc/failover.fstab"  # what the HA layer mounts: see moved_filesystems
 _NODES = re.compile(r"(?:x-ssi\.)?node=(.*)")  # OpenSSI has it without x-ssi.
 _MOVES = "chard"  # "cluster hard mount" of OpenSSI
 _EVERYWHERE = {"proc", "sysfs", "tmpfs", "devpts", "devtmpfs", "debugfs", "tracefs", "configfs", "securityfs", "mqueue"}

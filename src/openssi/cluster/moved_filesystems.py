@@ -1,6 +1,6 @@
 """Further filesystems that move with the root: the lines of /etc/fstab with ``chard``, OpenSSI's "cluster hard mount".
 
-ssi-failover checks them and writes LIST, from which the node that serves the root mounts them below it: see failover/layer/lib/failover.
+ssi-failover checks them and writes MOVED_LIST, from which the node that serves the root mounts them below it: see failover/layer/lib/failover.
 """
 
 from __future__ import annotations
@@ -15,11 +15,10 @@ from openssi.cluster import derived_files, fstab, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import IN_LAYER, OFF_HINT, FailoverSettings, uses_failover
-from openssi.cluster.fstab import FstabEntry
+from openssi.cluster.fstab import MOVED_LIST, FstabEntry
 from openssi.core import run
 from openssi.core.errors import Error
 
-LIST = "cluster/etc/failover.fstab"
 _DISKS = 'lsblk --noheadings --nodeps --output PKNAME "$(findfs "$1")" "$(findfs "$2")"'
 _MOUNTED = 'findmnt --noheadings --output TARGET --source "$1" || true'
 # For the HA layer: mount point, rw or ro, and the errors since the last e2fsck of each filesystem that it serves
@@ -40,6 +39,11 @@ def read_lines(cluster: Cluster) -> list[FstabEntry]:
     return [entry for entry in fstab.parse_fstab(text) if entry.moves]
 
 
+def read_moved(root: Path) -> list[FstabEntry]:
+    """Return the lines of MOVED_LIST, none without root failover."""
+    return fstab.parse_fstab(derived_files.read_text_or_empty(root / MOVED_LIST))
+
+
 def list_moved(
     cluster: Cluster, members: Sequence[Node], settings: FailoverSettings, *, running: bool = False
 ) -> list[FstabEntry]:
@@ -51,9 +55,15 @@ def list_moved(
     entries, volumes = read_lines(cluster), settings.volumes
     if unlisted := volumes.keys() - {"", *(entry.device for entry in entries)}:
         raise Error(f"/etc/fstab: expected a line with chard for {min(unlisted)}, which has copies", hint=OFF_HINT)
+    served = {entry.point: entry.device for entry in read_moved(cluster.root) if running}
     for entry in entries:
-        if fault := _find_fault(cluster, entry, able):
+        if fault := _find_fault(cluster, entry, able) or _find_conflict(cluster, entry):
             raise Error(f"/etc/fstab: {entry.point}: {fault}")
+        if served.get(entry.point) not in (None, volumes.get(entry.device, entry.device)):
+            raise Error(
+                f"/etc/fstab: {entry.point}: {served[entry.point]} would stay there until the next takeover",
+                hint="take the line out, run ssi-failover update until it is unmounted, and put it back",
+            )
         if entry.device not in volumes:
             _check_disk(cluster, entry, able, settings, running=running)
     return [replace(entry, device=volumes.get(entry.device, entry.device)) for entry in entries]
@@ -76,6 +86,8 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
         return f"{entry.device}: expected UUID= or LABEL=, as each node names its disks"
     if entry.kind != "ext4":
         return f"{entry.kind}: expected ext4 for a filesystem that moves with the root"
+    if "noauto" in entry.options:
+        return "noauto: a filesystem that moves with the root is always mounted"
     if sorted((entry.nodes or "").split(":")) != sorted(map(str, able)):
         return f"{fstab.OPTION}{entry.nodes or ''}: expected {nodes}, the nodes that can serve the root"
     directory = cluster.root / entry.point.strip("/")
@@ -84,6 +96,17 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
     # The HA layer compares it with the kernel's name, and would follow a link into its own root.
     name = f"/{os.path.relpath(directory.resolve(), cluster.root.resolve())}"
     return "" if name == entry.point else f"expected {name}, the plain name of this directory"
+
+
+def _find_conflict(cluster: Cluster, entry: FstabEntry) -> str:
+    others = fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / "etc/fstab"))
+    others.remove(entry)
+    for other in others:
+        if other.device == entry.device:
+            return f"{entry.device} has another line, for {other.point}: two nodes that mount it would destroy it"
+        if other.moves and Path(entry.point).is_relative_to(other.point):
+            return f"lies in {other.point}: expected a directory on the root's own filesystem"
+    return ""
 
 
 def _check_disk(
@@ -105,12 +128,12 @@ def _check_disk(
 
 
 def is_list_left_over(root: Path) -> bool:
-    """Return True if this node has no engine and root failover is off, but the restart that removes LIST has not finished."""
-    return not uses_failover(root) and (root / LIST).exists()
+    """Return True if this node has no engine and root failover is off, but the restart that removes MOVED_LIST has not finished."""
+    return not uses_failover(root) and (root / MOVED_LIST).exists()
 
 
 def format_list(entries: Sequence[FstabEntry]) -> str:
-    """Return the text of LIST: fstab(5), without the options that are not for the kernel."""
+    """Return the text of MOVED_LIST: fstab(5), without the options that are not for the kernel."""
     return "# Filesystems that move with the root, by /etc/fstab; written by ssi-failover update\n" + "".join(
         f"{entry.device} {entry.point} {entry.kind} {','.join(_mount_options(entry))} 0 0\n" for entry in entries
     )
@@ -127,21 +150,24 @@ def _mount_options(entry: FstabEntry) -> list[str]:
     ]
 
 
-def mount_moved(cluster: Cluster) -> None:
-    """Let the node that serves the root mount and export the filesystems that are in LIST now."""
+def mount_moved(cluster: Cluster, before: Sequence[FstabEntry]) -> None:
+    """Let the node that serves the root mount and export the filesystems that are in MOVED_LIST now; it had those ``before``."""
+    # A node that had one for itself still has its unit, which a service would start.
+    for number in cluster.root_capable if set(read_moved(cluster.root)) - set(before) else ():
+        remote_commands.ask_node(number, ["systemctl", "daemon-reload"])
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 
 
 def list_filesystem_problems(cluster: Cluster, server: int, timeout: float = run.PATIENCE_S) -> list[str]:
-    """Return a line for the root, and each filesystem in LIST, that node ``server`` does not serve as it should."""
-    table = derived_files.read_text_or_empty(cluster.root / LIST)
+    """Return a line for the root, and each filesystem in MOVED_LIST, that node ``server`` does not serve as it should."""
+    table = derived_files.read_text_or_empty(cluster.root / MOVED_LIST)
     lines = remote_commands.ask_node(server, [IN_LAYER, "sh", "-c", SERVED], timeout=timeout) if table else []
     return [f"node {server}: {line}" for line in compare_served(table, lines)]
 
 
 def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: int, timeout: float) -> list[str]:
     """Return a line for each shared disk that node ``number`` could not write to if it took the root."""
-    entries = fstab.parse_fstab(derived_files.read_text_or_empty(cluster.root / LIST))
+    entries = read_moved(cluster.root)
     devices = [] if settings.copies else [settings.device]
     devices += [e.device for e in entries if e.device not in settings.volumes.values() and "ro" not in e.options]
     argv = [IN_LAYER, "sh", "-c", UNUSABLE, "sh", *devices]
@@ -150,7 +176,7 @@ def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: in
 
 
 def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
-    """Yield a line for each problem in the ``lines`` that SERVED prints; ``table`` is the text of LIST."""
+    """Yield a line for each problem in the ``lines`` that SERVED prints; ``table`` is the text of MOVED_LIST."""
     entries = {entry.point: entry for entry in fstab.parse_fstab(table)}
     for match in filter(None, map(_SERVED_LINE.fullmatch, lines)):
         point = match["point"] or "/"

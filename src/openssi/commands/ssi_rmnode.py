@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -38,11 +37,6 @@ def main(argv: Sequence[str]) -> int:
     """Remove the nodes from the table, with all files of their own."""
     options = _parser().parse_args(argv)
     root = root_directory()
-    with failover_settings.lock_members(root, dry=options.dry_run):
-        return _remove(root, options)
-
-
-def _remove(root: Path, options: argparse.Namespace) -> int:
     cluster = configuration.load_cluster(root)
     targets = [cluster.node(number) for number in node_sets.find_nodes(cluster, options.node)]
     if not targets:
@@ -50,22 +44,34 @@ def _remove(root: Path, options: argparse.Namespace) -> int:
     if cluster.init_node in targets:
         number = cluster.init_node.number
         raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
-    table = [node for node in cluster.nodes if node not in targets]
-    update = failover_update.plan_table_change(cluster, table, print_warning, dry=options.dry_run)
-    for node in [] if update else targets:
-        failover_members.require_no_member(root, node.number)
     if options.dry_run:
-        if update:
+        if update := _plan_update(cluster, targets, dry=True):
             print(update.line)
         for node in targets:
             print("\n".join(differences.remove_difference(cluster, node.number)))
         return 0
-    _require_removable(cluster, targets, force=options.force)
     if prompt.at_console() and not options.yes:
+        _require_removable(cluster, targets, force=options.force)
         labels = ", ".join(f"node {node.number} ({cluster.name_of(node.number)})" for node in targets)
         if not Console().yes(f"Remove {labels} with its files in /cluster", default=False):
             return 1
-        _require_removable(configuration.load_cluster(root), targets, force=options.force)  # the answer may take hours
+    with failover_settings.lock_members(root):  # not before: the answer may take hours
+        _remove(configuration.load_cluster(root), targets, force=options.force)
+    return 0
+
+
+def _plan_update(cluster: Cluster, targets: Sequence[Node], *, dry: bool) -> failover_update.FailoverUpdate | None:
+    table = [node for node in cluster.nodes if node not in targets]
+    update = failover_update.plan_table_change(cluster, table, print_warning, dry=dry)
+    for node in [] if update else targets:
+        failover_members.require_no_member(cluster.root, node.number)
+    return update
+
+
+def _remove(cluster: Cluster, targets: Sequence[Node], *, force: bool) -> None:
+    root = cluster.root
+    update = _plan_update(cluster, targets, dry=False)
+    _require_removable(cluster, targets, force=force)
     # A faulty file is named before the first change.
     port_weights.read_cvip_settings(root)
     placement.read_loadlevel_settings(root)
@@ -76,7 +82,6 @@ def _remove(root: Path, options: argparse.Namespace) -> int:
         _forget_settings(root, node.number)  # first: without the node, the command cannot be repeated
         nodes.remove_node(root, node.number, print)
         print(f"node {node.number} ({name}) is out of the cluster")
-    return 0
 
 
 def _require_removable(cluster: Cluster, targets: Sequence[Node], *, force: bool) -> None:

@@ -171,23 +171,22 @@ def _check_plan(
     elif not failover_engine.have_takeovers_ended():
         if options.reboot:
             failover_members.require_members_for_start(cluster, living)
-            _require_boot_devices(cluster, living)
+            _require_boot_devices(cluster, living, first)
         if failover_settings.is_member(root):
             engine_votes.require_voters_among(root, living, options.timeout)
 
 
-def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int]) -> None:
-    """Raise Error if root failover begins or ends with this restart, and one of the ``living`` nodes would start as before."""
-    if not failover_settings.awaits_restart(cluster.root):
-        return
-    if not failover_settings.is_member(cluster.root) and root_disk_boot.is_grub_in_place(cluster.root):
+def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int], first: int) -> None:
+    """Raise Error if root failover begins, changes or ends with this restart, and one of the ``living`` nodes would start as before."""
+    root = cluster.root
+    switches, runs = failover_settings.awaits_restart(root), failover_settings.is_member(root)
+    if switches and not runs and root_disk_boot.is_grub_in_place(root):
         raise Error(root_disk_boot.STILL_STARTS, hint="ssi-failover update; --force goes on")
-    for node in cluster.nodes:
-        if node.number in living and localboot.has_unfinished_update(cluster, node):
-            raise Error(
-                f"node {node.number}: the last update of its boot device did not finish",
-                hint="ssi-ksync; --force goes on",
-            )
+    old = [n.number for n in cluster.nodes if n.number in living and localboot.has_unfinished_update(cluster, n)]
+    if old and (switches or (runs and failover_members.awaits_other_settings(root, first))):
+        raise Error(
+            f"node {old[0]}: the last update of its boot device did not finish", hint="ssi-ksync; --force goes on"
+        )
 
 
 def plan_shutdown(

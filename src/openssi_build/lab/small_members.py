@@ -12,6 +12,7 @@ from openssi.cluster import (
     derived_files,
     failover,
     failover_settings,
+    fstab,
     moved_filesystems,
     power_control,
 )
@@ -135,7 +136,7 @@ def make_root(
     (top / derived_files.EXPORTS).write_text(derived_files.exports_text(configuration.load_cluster(top), points))
     if further:
         line = FstabEntry(further_device, "/written", "ext4", ("nodev", "chard", "x-ssi.node=1:2"))
-        (top / moved_filesystems.LIST).write_text(moved_filesystems.format_list([line]))
+        (top / fstab.MOVED_LIST).write_text(moved_filesystems.format_list([line]))
         run.run(["mke2fs", "-q", "-t", "ext4", "-U", FURTHER.removeprefix("UUID="), further, "16M"])
     image = directory / "root.img"
     run.run(["mke2fs", "-q", "-t", "ext4", "-U", DISK, "-d", top, image, f"{SIZE_MIB}M"])

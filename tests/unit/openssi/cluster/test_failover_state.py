@@ -17,9 +17,9 @@ from openssi.cluster import (
     failover_checks,
     failover_engine,
     failover_settings,
+    fstab,
     health,
     membership,
-    moved_filesystems,
     remote_commands,
 )
 from openssi.cluster.failover_settings import Copy, FailoverSettings
@@ -135,7 +135,7 @@ def test_monitoring_does_not_wait_for_a_member_that_hangs(
     monkeypatch.setattr(remote_commands, "ONNODE", str(tmp_path / "onnode"))
     monkeypatch.setattr(failover_checks, "_TIMEOUT_S", 0.1)
     if question == "filesystems":
-        files.write_file(tmp_path / moved_filesystems.LIST, "UUID=1 / ext4 rw\n")
+        files.write_file(tmp_path / fstab.MOVED_LIST, "UUID=1 / ext4 rw\n")
     if question == "copy":
         copies = tuple(Copy(number, f"PARTUUID={number}", "internal") for number in (1, 2))
         files.write_file(tmp_path / failover_settings.SETTINGS, FailoverSettings("UUID=1", copies=copies).text)

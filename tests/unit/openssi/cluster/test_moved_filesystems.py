@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from openssi.cluster import failover, fstab, moved_filesystems, remote_commands
+from openssi.cluster import derived_files, failover, fstab, moved_filesystems, remote_commands
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.cluster.remote_commands import NodeResult
@@ -27,7 +27,8 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
     moved = moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS)
     text = moved_filesystems.format_list(moved)
     assert text.splitlines()[1:] == ["UUID=d /srv ext4 rw,noatime,errors=remount-ro,nosuid 0 0"]
-    assert list(failover.list_lost_mounts(cluster)) == []
+    (warning,) = failover.list_lost_mounts(cluster)
+    assert "/srv: nosuid: without effect" in warning
     for server in (1, 2):
         assert fstab.exported_mount_points(LINE, server) == ["/srv"]
     assert fstab.exported_mount_points(LINE.replace("chard,", ""), 2) == []
@@ -41,6 +42,9 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
         ("1:2", "1", "/srv: x-ssi.node=1: expected 1:2"),
         ("1:2", "2:3", "/srv: x-ssi.node=2:3: expected 1:2"),
         (",node=1:2", "", "/srv: x-ssi.node=: expected 1:2"),
+        ("defaults", "noauto", "/srv: noauto: "),
+        ("0 2", "0 2\nUUID=d /data ext4 x-ssi.node=2", "/srv: UUID=d has another line, for /data"),
+        ("0 2", "0 2\nUUID=e /srv/more ext4 chard,node=1:2", "/srv/more: lies in /srv"),
         ("/srv", "/none", "/none: no such directory"),
         ("/srv", "/srv/", "/srv/: expected /srv, the plain name"),
         ("/srv", "/data", "/data: expected /srv, the plain name"),
@@ -48,9 +52,30 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
 )
 def test_a_line_that_cannot_move_is_named(cluster: Cluster, was: str, now: str, says: str) -> None:
     (cluster.root / "data").symlink_to("srv")
+    (cluster.root / "srv/more").mkdir()
     (cluster.root / "etc/fstab").write_text(LINE.replace(was, now))
     with pytest.raises(Error, match=f"^/etc/fstab: {says}"):
         moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS)
+
+
+def test_a_filesystem_that_is_served_stays_exported_and_is_not_swapped_for_another(cluster: Cluster) -> None:
+    (cluster.root / fstab.MOVED_LIST).write_text("UUID=old /srv ext4 rw 0 0\n")
+    with pytest.raises(Error, match="/srv: UUID=old would stay there until the next takeover"):
+        moved_filesystems.list_moved(cluster, cluster.nodes, SETTINGS, running=True)
+    (cluster.root / "etc/fstab").write_text("")
+    derived_files.refresh_derived_files(cluster)
+    assert "\n/srv " in (cluster.root / derived_files.EXPORTS).read_text()
+
+
+def test_the_nodes_forget_their_own_units_before_a_new_filesystem_is_mounted(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    orders = []
+    monkeypatch.setattr(remote_commands, "ask_node", lambda number, argv: orders.append(f"{number} {argv[1]}"))
+    (cluster.root / fstab.MOVED_LIST).write_text("UUID=d /srv ext4 rw 0 0\n")
+    for before in ([], moved_filesystems.read_moved(cluster.root)):
+        moved_filesystems.mount_moved(cluster, before)
+    assert orders == ["1 daemon-reload", "2 daemon-reload", *["1 /lib/failover/export"] * 2]
 
 
 def test_a_disk_that_is_not_reserved_does_not_move_with_one_that_is(
@@ -88,7 +113,7 @@ def test_a_filesystem_that_a_node_has_mounted_is_not_mounted_by_the_server_too(
 def test_a_filesystem_that_is_not_served_as_listed_is_named(
     option: str, served: list[str], problems: list[str], cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (cluster.root / moved_filesystems.LIST).write_text(f"UUID=d /srv ext4 rw,errors=remount-ro,{option} 0 0\n")
+    (cluster.root / fstab.MOVED_LIST).write_text(f"UUID=d /srv ext4 rw,errors=remount-ro,{option} 0 0\n")
     answers = {2: [f"/srv/root{line}" for line in served]}
     monkeypatch.setattr(remote_commands, "ask_node", lambda number, _, timeout: answers[number])
     assert [line.split(": ")[1] for line in moved_filesystems.list_filesystem_problems(cluster, 2)] == problems

@@ -265,10 +265,11 @@ def test_a_witness_that_is_replaced_before_the_first_start_loses_the_engine(
 
 
 def test_a_join_that_has_failed_is_finished_when_it_is_repeated(
-    engine: Engine, monkeypatch: pytest.MonkeyPatch
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine.failing = "boot device"
     assert call(JOIN, monkeypatch) == 1
+    assert "node 1, 2, 3, 4: the boot device is not up to date" in capsys.readouterr().err
     engine.failing = "no word"
     assert call(JOIN, monkeypatch) == 0 and engine.asked("corosync-cfgtool") == [1]
     engine.start("node1 node2 node3")

@@ -19,9 +19,9 @@ from openssi.cluster import (
     failover_checks,
     failover_engine,
     failover_settings,
+    fstab,
     localboot,
     membership,
-    moved_filesystems,
     parallel_commands,
     remote_commands,
     root_disk_boot,
@@ -146,13 +146,13 @@ def test_the_init_node_is_refused_while_others_need_it(
 def test_after_off_the_nodes_keep_their_filesystems_until_they_are_down(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("run/ssi/failover", moved_filesystems.LIST):
+    for name in ("run/ssi/failover", fstab.MOVED_LIST):
         files.write_file(machines.root / name, "")
     lists = []
 
     def run_on_nodes(numbers: list[int], argv: list[str], **_: object) -> list[NodeResult]:
         if argv[-1] in VERBS:
-            lists.append((numbers, (machines.root / moved_filesystems.LIST).exists()))
+            lists.append((numbers, (machines.root / fstab.MOVED_LIST).exists()))
         return machines.run_on_nodes(numbers, argv)
 
     monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
@@ -361,7 +361,7 @@ def test_after_off_a_node_without_the_engine_reboots_no_member(
     machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (machines.root / "run/ssi/nodenum").write_text("4\n")
-    files.write_file(machines.root / moved_filesystems.LIST, "")
+    files.write_file(machines.root / fstab.MOVED_LIST, "")
     assert invoke(monkeypatch, ssi_shutdown, "--rolling") == 1
     assert machines.events == []
 
@@ -471,6 +471,9 @@ def test_settings_that_all_members_must_have_are_not_rolled_out(
     settings = cpio.file_entry(failover_settings.LAYER_SETTINGS, f"fixed={fixed}\n".encode())
     members = cpio.file_entry(failover_settings.MEMBERS, f"1 10.0.0.1 1\n{more}".encode())
     files.write_file(machines.root / failover_settings.LAYER, cpio.pack_cpio([settings, members], date=0))
+    # The cluster does not restart with them while one member would keep the old ones.
+    monkeypatch.setattr(localboot, "has_unfinished_update", lambda _, node: node.number == 2)
+    assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == status
     assert invoke(monkeypatch, ssi_shutdown, "--rolling") == status
     assert bool(machines.events) == (status == 0)
 
