@@ -261,6 +261,15 @@ def test_a_full_device_keeps_what_it_has(bench: Bench, files: list[Path]) -> Non
     assert (bench.disk / "openssi-initrd.img-6.12.2").read_text() == "boot/openssi-initrd.img-6.12.2\n"
 
 
+def test_a_menu_that_cannot_be_read_removes_nothing(bench: Bench, files: list[Path]) -> None:
+    bench.uefi()
+    assert bench.call("/dev/sda1", *files)[0] == 0
+    before = bench.names()
+    files[0].unlink()
+    assert bench.call("/dev/sda1", files[0])[0] == 1
+    assert bench.names() == before
+
+
 def test_a_removed_kernel_makes_room_but_the_one_that_the_device_starts_goes_last(
     bench: Bench, files: list[Path]
 ) -> None:
