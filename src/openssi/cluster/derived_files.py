@@ -107,8 +107,12 @@ def has_current_exports(cluster: Cluster) -> bool:
 def _exported_points(cluster: Cluster) -> list[str]:
     points = fstab.exported_mount_points(read_text_or_empty(cluster.root / "etc/fstab"), cluster.init_node.number)
     # The HA layer mounts these until ssi-failover update, whatever /etc/fstab says.
-    moved = fstab.parse_fstab(read_text_or_empty(cluster.root / fstab.MOVED_LIST))
-    return sorted({*points, *(entry.point for entry in moved)})
+    return sorted({*points, *(entry.point for entry in read_moved(cluster.root))})
+
+
+def read_moved(root: Path) -> list[fstab.FstabEntry]:
+    """Return the lines of fstab.MOVED_LIST, none without root failover."""
+    return fstab.parse_fstab(read_text_or_empty(root / fstab.MOVED_LIST))
 
 
 def _node_addresses(cluster: Cluster) -> list[str]:

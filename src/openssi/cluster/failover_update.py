@@ -150,7 +150,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     if not update.running:
         root_copies.require_metadata(cluster, update.settings.copies)
     with configuration.lock_cluster(root):
-        written, mounted = failover_members.read_next_view(root), moved_filesystems.read_moved(root)
+        written, mounted = failover_members.read_next_view(root), derived_files.read_moved(root)
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:

@@ -195,6 +195,12 @@ def list_device_updates(cluster: Cluster) -> list[str]:
     return [f"! node {node.number}: update {node.bootdev} where it differs" for node in nodes]
 
 
+def sync_boot_devices(root: Path) -> DeviceUpdates:
+    """Call update_boot_devices() with the table of now, while no other command changes the members of root failover."""
+    with failover_settings.lock_members(root):
+        return update_boot_devices(configuration.load_cluster(root))
+
+
 def update_boot_devices(cluster: Cluster) -> DeviceUpdates:
     """Bring the local boot devices of the nodes up to date; one that fails does not stop the others."""
     lines: list[str] = []

@@ -39,11 +39,6 @@ def read_lines(cluster: Cluster) -> list[FstabEntry]:
     return [entry for entry in fstab.parse_fstab(text) if entry.moves]
 
 
-def read_moved(root: Path) -> list[FstabEntry]:
-    """Return the lines of MOVED_LIST, none without root failover."""
-    return fstab.parse_fstab(derived_files.read_text_or_empty(root / MOVED_LIST))
-
-
 def list_moved(
     cluster: Cluster, members: Sequence[Node], settings: FailoverSettings, *, running: bool = False
 ) -> list[FstabEntry]:
@@ -55,7 +50,7 @@ def list_moved(
     entries, volumes = read_lines(cluster), settings.volumes
     if unlisted := volumes.keys() - {"", *(entry.device for entry in entries)}:
         raise Error(f"/etc/fstab: expected a line with chard for {min(unlisted)}, which has copies", hint=OFF_HINT)
-    served = {entry.point: entry.device for entry in read_moved(cluster.root) if running}
+    served = {entry.point: entry.device for entry in derived_files.read_moved(cluster.root) if running}
     for entry in entries:
         if fault := _find_fault(cluster, entry, able) or _find_conflict(cluster, entry):
             raise Error(f"/etc/fstab: {entry.point}: {fault}")
@@ -153,7 +148,7 @@ def _mount_options(entry: FstabEntry) -> list[str]:
 def mount_moved(cluster: Cluster, before: Sequence[FstabEntry]) -> None:
     """Let the node that serves the root mount and export the filesystems that are in MOVED_LIST now; it had those ``before``."""
     # A node that had one for itself still has its unit, which a service would start.
-    for number in cluster.root_capable if set(read_moved(cluster.root)) - set(before) else ():
+    for number in cluster.root_capable if set(derived_files.read_moved(cluster.root)) - set(before) else ():
         remote_commands.ask_node(number, ["systemctl", "daemon-reload"])
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 
@@ -167,7 +162,7 @@ def list_filesystem_problems(cluster: Cluster, server: int, timeout: float = run
 
 def list_unusable_disks(cluster: Cluster, settings: FailoverSettings, number: int, timeout: float) -> list[str]:
     """Return a line for each shared disk that node ``number`` could not write to if it took the root."""
-    entries = read_moved(cluster.root)
+    entries = derived_files.read_moved(cluster.root)
     devices = [] if settings.copies else [settings.device]
     devices += [e.device for e in entries if e.device not in settings.volumes.values() and "ro" not in e.options]
     argv = [IN_LAYER, "sh", "-c", UNUSABLE, "sh", *devices]

@@ -75,9 +75,8 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
         copies += _run_mirror_disks(cluster, settings, volume)
         _require_filesystem(volume, first)
     if running:
-        _require_gone(
-            [copy for copy in settings.copies if all(copy.disk != new.disk or copy.node != new.node for new in copies)]
-        )
+        places = {(copy.node, copy.disk) for copy in copies}
+        _require_gone([copy for copy in settings.copies if (copy.node, copy.disk) not in places])
     try:
         return replace(settings, copies=tuple(copies))
     except ValueError as problem:

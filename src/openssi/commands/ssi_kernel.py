@@ -66,8 +66,7 @@ def main(argv: Sequence[str]) -> int:
     with configuration.lock_cluster(root):
         cluster = configuration.load_cluster(root)
         changes = boot_services.sync_boot_server(cluster, _changed_settings(cluster, options), say=say)
-    with failover_settings.lock_members(root):
-        devices = localboot.update_boot_devices(configuration.load_cluster(root))
+    devices = localboot.sync_boot_devices(root)
     lines = list(devices.lines)
     if changes.stale:
         lines.append("Nodes that are up follow when they boot next: ssi-shutdown --rolling, or --rolling -w NODES")

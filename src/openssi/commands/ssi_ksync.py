@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict
 
-from openssi.cluster import boot_services, configuration, differences, failover_settings, kernel_choice, localboot
+from openssi.cluster import boot_services, configuration, differences, kernel_choice, localboot
 from openssi.commands import mkinitrd, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.initrd import installed_images
@@ -55,8 +55,7 @@ def main(argv: Sequence[str]) -> int:
     with configuration.lock_cluster(root):
         moved: list[str] = []
         changes = boot_services.sync_boot_server(configuration.load_cluster(root), say=moved.append)
-    with failover_settings.lock_members(root):
-        devices = localboot.update_boot_devices(configuration.load_cluster(root))
+    devices = localboot.sync_boot_devices(root)
     count = len(changes.waiting)
     remark = f"; {count} old kept for machines that boot just now" if count else ""
     kernel = kernel_choice.read_kernel_settings(root).all.kernel

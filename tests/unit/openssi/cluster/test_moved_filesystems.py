@@ -73,7 +73,7 @@ def test_the_nodes_forget_their_own_units_before_a_new_filesystem_is_mounted(
     orders = []
     monkeypatch.setattr(remote_commands, "ask_node", lambda number, argv: orders.append(f"{number} {argv[1]}"))
     (cluster.root / fstab.MOVED_LIST).write_text("UUID=d /srv ext4 rw 0 0\n")
-    for before in ([], moved_filesystems.read_moved(cluster.root)):
+    for before in ([], derived_files.read_moved(cluster.root)):
         moved_filesystems.mount_moved(cluster, before)
     assert orders == ["1 daemon-reload", "2 daemon-reload", *["1 /lib/failover/export"] * 2]
 
