@@ -165,7 +165,7 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
     assert engine.asked("crm_resource --wait") == [1]  # for the fence of the new member
     assert (engine.asked("boot device"), engine.asked("cpio")) == ([1, 2, 3, 4], [2, 3, 1])
     table = (engine.root / "etc/clustertab").read_text()
-    assert {lines for order, lines in engine.orders if "cibadmin --modify" in order} == {table}
+    assert {lines for order, lines in engine.orders if "in-layer cibadmin" in order} == {table}
 
     engine.start("node1 node2 node3 node4")
     engine.failing = "corosync-cfgtool"
@@ -208,7 +208,7 @@ def test_an_update_leaves_its_quorum_to_a_node_that_serves_alone(
 ) -> None:
     engine.start("node1")
     assert call("ssi-failover update", monkeypatch) == 0
-    assert engine.asked("cibadmin --modify") and not engine.asked("corosync-cfgtool")
+    assert engine.asked("in-layer cibadmin") and not engine.asked("corosync-cfgtool")
 
 
 def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
@@ -219,7 +219,7 @@ def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
 
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert call("ssi-failover update", monkeypatch) == 0
-    assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("cibadmin --modify")
+    assert "ssi-shutdown -r" in capsys.readouterr().out and not engine.asked("in-layer cibadmin")
 
 
 def test_two_new_members_join_when_both_have_a_boot_device(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -254,12 +254,16 @@ def test_a_removed_node_leaves_no_journal(tree: Path) -> None:
     assert [journal.exists() for journal in journals] == [True, False]
 
 
-def test_the_next_node_with_a_number_inherits_no_settings(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("status", [0, 1], ids=["finished", "failed after the table"])
+def test_the_next_node_with_a_number_inherits_no_settings(
+    status: int, tree: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rules = (PortWeight(80, 80), PortWeight(81, 81, nodes=(1, 2)), PortWeight(82, 82, nodes=(2,)))
     port_weights.write_cvip_settings(tree, CvipSettings((1, 2), rules))
     (tree / placement.SETTINGS).write_text(LoadlevelSettings(off=(2,), refuse=(1, 2)).text)
-    monkeypatch.setattr(nodes, "refresh_cluster", Mock(side_effect=Error("the disk is full")))
-    assert invoke(monkeypatch, ssi_rmnode, "2", "--yes", "--force") == 1 and numbers(tree) == [1]
+    if status:
+        monkeypatch.setattr(nodes, "refresh_cluster", Mock(side_effect=Error("the disk is full")))
+    assert invoke(monkeypatch, ssi_rmnode, "2", "--yes", "--force") == status and numbers(tree) == [1]
     kept = (PortWeight(80, 80), PortWeight(81, 81, nodes=(1,)))
     assert port_weights.read_cvip_settings(tree) == CvipSettings((1,), kept)
     assert placement.read_loadlevel_settings(tree) == LoadlevelSettings(refuse=(1,))
