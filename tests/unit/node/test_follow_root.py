@@ -1,29 +1,29 @@
-"""The init role moves with the root: follow-root, with stand-ins for systemd and serf."""
+"""The init role moves with the root: follow-root, with its generator, and stand-ins for systemd and serf."""
 
 import os
 from pathlib import Path
 
 import pytest
-from support.node_scripts import as_node, make_node_tree, script
+from support.node_scripts import NODE, as_node, make_node_tree, script
 from support.tools import ROOT
 
 FOLLOW = ROOT / "failover/system/usr/lib/openssi/follow-root"
 RELOAD, CHRONY, START = "daemon-reload", "--no-block try-restart chrony", "--no-block start cron.service"
-# The files slow, cut-short and refuses in the tree make it a busy systemd.
+JOBS = "list-jobs --no-legend"
+# The files slow, cut-short, refuses, deaf and ending in the tree make it a busy systemd.
 _SYSTEMCTL = """#!/bin/sh
 cd "$OPENSSI_ROOT"
 [ "$1" = show ] || echo "$@" >>calls
 case $* in
-show*)
-    [ -e asked ] || { : >asked; exit 1; } # busy at first
-    case $(ls run/systemd/generator) in
-    *init) echo b.service cron.service a.service ;;
-    *node) echo b.service a.service ;;
-    esac ;;
+show*) [ -e asked ] || { : >asked; exit 1; } ;; # busy at first
+list-jobs*) ! rm ending 2>/dev/null || echo "7 cron@part.service stop running" ;;
 daemon-reload)
-    rm -f run/systemd/generator/*
-    rm cut-short 2>/dev/null || : >"run/systemd/generator/openssi-role-$(cat run/ssi/role)"
+    rm -rf run/systemd/generator*
+    set -- "$PWD/run/systemd/generator" "$PWD/run/systemd/generator.early" "$PWD/run/systemd/generator.late"
+    mkdir "$@"
+    rm cut-short 2>/dev/null || usr/lib/systemd/system-generators/openssi-generator "$@"
     [ ! -e slow ] ;;
+stop*) ! rm deaf 2>/dev/null ;;
 *' start '*) [ ! -e refuses ] ;;
 esac
 """
@@ -55,6 +55,11 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (top / "run/ssi/serf.json").write_text('"rpc_auth": "key",\n')
     (top / "run/systemd/generator/openssi-role-node").touch()
     (top / "run/ssi/root/served-here").touch()
+    (top / "run/ssi/failover").touch()
+    (top / "usr/lib/systemd/system-generators").symlink_to(NODE / "usr/lib/systemd/system-generators")
+    (top / "usr/lib/openssi/services").write_text("ssh.service every\ncron.service once\nown.service 2\n")
+    for unit in ("ssh", "cron", "own", "database"):
+        (top / f"usr/lib/systemd/system/{unit}.service").touch()
     as_node(top, 2, "node")
     return top
 
@@ -80,7 +85,7 @@ def test_the_node_that_serves_the_root_runs_what_runs_once_until_it_has_left_the
     assert (tree / "etc/openssi/initnode").read_text() == "2\n"
     (tree / "run/ssi/root/served-here").unlink()
     assert script(FOLLOW, tree) == "node 2 is an ordinary node\n"
-    assert take_calls(tree) == ["stop cron.service", RELOAD, CHRONY]
+    assert take_calls(tree) == ["stop cron.service", JOBS, RELOAD, CHRONY]
     told = (tree / "told").read_text().splitlines()
     assert told == ["key tags -set role=init"] * 2 + ["key tags -set role=node"]
     assert script(FOLLOW, tree) == ""
@@ -104,6 +109,36 @@ def test_no_unit_of_every_node_is_taken_for_one_that_runs_once_after_a_reload_th
     (tree / "run/systemd/generator/openssi-role-node").unlink()
     script(FOLLOW, tree)
     assert take_calls(tree)[-1] == START
+
+
+@pytest.mark.parametrize(
+    ("rules", "stopped"),
+    [
+        ("", "cron.service database.service"),
+        ("cron.service every\nown.service once\n", "database.service own.service"),
+        ("cron.service none\ndatabase.service 1:2\n", "cron.service"),
+    ],
+)
+def test_what_has_come_to_run_once_since_the_takeover_stops_too(tree: Path, rules: str, stopped: str) -> None:
+    script(FOLLOW, tree)
+    take_calls(tree)
+    wants = tree / "etc/systemd/system/multi-user.target.wants"
+    wants.mkdir()
+    (wants / "database.service").symlink_to("/usr/lib/systemd/system/database.service")
+    (tree / "etc/openssi/services").write_text(rules)
+    (tree / "run/ssi/root/served-here").unlink()
+    script(FOLLOW, tree)
+    assert take_calls(tree)[0] == f"stop {stopped}"
+
+
+def test_a_node_keeps_the_role_until_what_runs_once_has_ended(tree: Path) -> None:
+    script(FOLLOW, tree)
+    take_calls(tree)
+    (tree / "deaf").touch()
+    (tree / "ending").touch()
+    (tree / "run/ssi/root/served-here").unlink()
+    script(FOLLOW, tree)
+    assert take_calls(tree) == [*["stop cron.service"] * 2, JOBS, JOBS, RELOAD, CHRONY]
 
 
 def test_a_node_gives_up_a_role_that_it_had_only_begun_to_take(tree: Path) -> None:
