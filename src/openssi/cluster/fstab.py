@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from openssi.core.errors import Error
@@ -108,13 +108,13 @@ def exported_mount_points(text: str, number: int) -> list[str]:
     return sorted({entry.point for entry in entries if entry.kind in _EXPORTABLE and entry.point != "/"})
 
 
-def own_mount_points(text: str, number: int) -> list[str]:
+def own_mount_points(text: str, exported: Iterable[str]) -> list[str]:
     """Return the mount points other than ``/``, sorted, at which a node has other files than the rest.
 
-    They are those that the init node ``number`` does not export, unless every node mounts the same there: a directory that is
+    They are those that are not ``exported`` with the root, unless every node mounts the same there: a directory that is
     bound, or a filesystem of another machine.
     """
-    shared = {"/", *exported_mount_points(text, number)}
+    shared = {"/", *exported}
     entries = [
         entry
         for entry in parse_fstab(text)
@@ -132,12 +132,12 @@ def parse_mountinfo(text: str) -> list[tuple[str, str, str]]:
     return [(words[3], words[4], words[words.index("-", 5) + 1]) for words in lines]
 
 
-def unshared_mount_points(text: str, number: int, mountinfo: str) -> list[str]:
+def unshared_mount_points(text: str, exported: Iterable[str], mountinfo: str) -> list[str]:
     """Return the mount points in ``mountinfo`` (proc(5)) at which other nodes have other files, sorted.
 
-    Shared are ``/``, what the init node ``number`` exports, and what every node mounts: by its line in the table, or on demand.
+    Shared are ``/``, what is ``exported`` with it, and what every node mounts: by its line in the table, or on demand.
     """
-    shared = {"/", *exported_mount_points(text, number)}
+    shared = {"/", *exported}
     lines = {entry.point: entry for entry in parse_fstab(text)}
     mounts = [(_unescape(point), kind) for _, point, kind in parse_mountinfo(mountinfo)]
     automounts = tuple(f"{point}/" for point, kind in mounts if kind == "autofs")

@@ -58,8 +58,11 @@ def _own_directories(root: Path, init_node: int) -> list[str]:
         os.fsdecode(path.read_bytes()) if path.exists() else ""
         for path in (root / "etc/fstab", root / "proc/1/mountinfo")
     )
-    listed = (os.path.normpath(f"/{point.lstrip('/')}") for point in fstab.own_mount_points(table, init_node))
-    mounted = _merge_mount_points(fstab.unshared_mount_points(table, init_node, mountinfo))
+    exported = fstab.exported_mount_points(table, init_node)
+    if (root / fstab.MOVED_LIST).exists():  # with root failover, the init node's disks are its own, too
+        exported = [entry.point for entry in fstab.parse_fstab(os.fsdecode((root / fstab.MOVED_LIST).read_bytes()))]
+    listed = (os.path.normpath(f"/{point.lstrip('/')}") for point in fstab.own_mount_points(table, exported))
+    mounted = _merge_mount_points(fstab.unshared_mount_points(table, exported, mountinfo))
     # In the words of a command, the library takes a comma or colon for the end of a path.
     heads = (head for path in (*_OWN, *listed, *mounted) for head in (path, re.split("[,:]", path)[0]))
     paths = dict.fromkeys(filter(None, (head.rstrip("/") for head in heads)))

@@ -110,7 +110,7 @@ def test_a_filesystem_of_the_network_is_mounted_on_each_node_of_a_list(tree: Pat
     as_node(tree, 2, "node")
     mounted = script(NODE / "usr/lib/openssi/lines-here", tree, "fstab").splitlines()
     assert [line.split()[2] for line in mounted] == list(kinds.values())
-    assert fstab.own_mount_points((tree / "etc/fstab").read_text().replace("1:2", "*"), 1) == ["/disk"]
+    assert fstab.own_mount_points((tree / "etc/fstab").read_text().replace("1:2", "*"), []) == ["/disk"]
 
 
 CRYPTTAB = """\

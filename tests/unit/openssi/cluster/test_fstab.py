@@ -64,10 +64,10 @@ def test_what_another_node_or_each_node_mounts_is_not_exported() -> None:
 
 def test_a_node_has_its_own_files_where_nobody_shares_them() -> None:
     marked = fstab.mark_fstab(FSTAB, 3)
-    assert fstab.own_mount_points(marked, 3) == ["/media/cdrom0", "/scratch", "/x"]
+    assert fstab.own_mount_points(marked, fstab.exported_mount_points(marked, 3)) == ["/media/cdrom0", "/scratch", "/x"]
     # The others see what is on the root below the mount point, unless they mount the same.
-    assert fstab.own_mount_points("nas:/home /home nfs defaults 0 0\n", 1) == ["/home"]
-    assert fstab.own_mount_points("nas:/home /home nfs x-ssi.node=* 0 0\n", 1) == []
+    assert fstab.own_mount_points("nas:/home /home nfs defaults 0 0\n", []) == ["/home"]
+    assert fstab.own_mount_points("nas:/home /home nfs x-ssi.node=* 0 0\n", []) == []
 
 
 @pytest.mark.parametrize(

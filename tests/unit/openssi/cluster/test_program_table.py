@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import placement
+from openssi.cluster import fstab, placement
 from openssi.cluster.placement import LoadlevelSettings
 from openssi.cluster.program_table import plan_program_table, write_program_table
 from openssi.core.errors import Error
@@ -32,6 +32,13 @@ def test_the_table_has_the_programs_of_the_list_by_name(tree: Path) -> None:
     network = Path("/proc/self/ns/net").readlink()
     own = "@/tmp @/var/tmp @/run @/dev @/proc @/sys @/data @/scratch"
     assert " ".join(names) == f"+bash-ll +render {own} -tool -x -gcc -ls -cat ={network}"
+
+
+def test_with_root_failover_only_what_moves_with_the_root_is_shared(tree: Path) -> None:
+    (tree / "etc/fstab").write_text("UUID=1 /data ext4 x-ssi.node=1\nUUID=2 /home ext4 chard,x-ssi.node=1:2\n")
+    assert not {"@/data", "@/home"} & set(plan_program_table(tree, LoadlevelSettings(), 1))
+    (tree / fstab.MOVED_LIST).write_text("UUID=2 /home ext4 rw 0 0\n")
+    assert {"@/data", "@/home"} & set(plan_program_table(tree, LoadlevelSettings(), 1)) == {"@/data"}
 
 
 def test_no_directory_of_the_table_is_below_another_one_or_outside_of_it(tree: Path) -> None:
