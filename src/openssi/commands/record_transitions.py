@@ -11,7 +11,7 @@ import syslog
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, derived_files, kept_files, localboot, membership
+from openssi.cluster import configuration, derived_files, failover_settings, kept_files, localboot, membership
 from openssi.cluster.membership import DOWN, UCLEANUP, UP, History
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -57,10 +57,11 @@ def main(argv: Sequence[str]) -> int:
 
 def renew_boot_devices(root: Path, numbers: Sequence[int]) -> None:
     """Update the boot devices of nodes that came up: another kernel may have been chosen while they were off."""
-    cluster = configuration.load_cluster(root)
-    for node in cluster.nodes:
-        if node.number in numbers and localboot.has_boot_device(cluster, node):
-            localboot.refresh_boot_device(cluster, node, print)
+    with failover_settings.lock_members(root, dry=not numbers):
+        cluster = configuration.load_cluster(root)
+        for node in cluster.nodes:
+            if node.number in numbers and localboot.has_boot_device(cluster, node):
+                localboot.refresh_boot_device(cluster, node, print)
 
 
 def record_transitions(root: Path, *, settled: bool) -> list[int]:
@@ -69,6 +70,9 @@ def record_transitions(root: Path, *, settled: bool) -> list[int]:
     numbers = {node.number for node in cluster.nodes}
     members = {number: member for number, member in membership.read_members(root).items() if number in numbers}
     history = History(root)
+    for last in membership.latest_transitions(history.transitions).values():
+        if last.new == UCLEANUP and last.node in numbers:  # the init node has failed meanwhile
+            _clean_up(root, history, cluster, last)
     recorded = {number: recorded_state for number, recorded_state in history.states().items() if number in numbers}
     changes = membership.state_changes(members, recorded, history.boots, settled=settled)
     for number, old, new, cause in changes:
@@ -87,15 +91,18 @@ def _transition(
 ) -> None:
     if new == DOWN:
         # the state of OpenSSI while users' programs clean up
-        transition = history.append(number, old, UCLEANUP, cause)
-        _announce(root, "nodedown", cluster, number, cause)
-        _run_hooks(root, "nodedown", cluster, number, transition.id)
-        history.append(number, UCLEANUP, DOWN, cause)
+        _clean_up(root, history, cluster, history.append(number, old, UCLEANUP, cause))
         return
     transition = history.append(number, old, new, cause)
     if _came_up(old, new):
         _announce(root, "nodeup", cluster, number, "")
         _run_hooks(root, "nodeup", cluster, number, transition.id)
+
+
+def _clean_up(root: Path, history: History, cluster: configuration.Cluster, begin: membership.Transition) -> None:
+    _announce(root, "nodedown", cluster, begin.node, begin.cause)
+    _run_hooks(root, "nodedown", cluster, begin.node, begin.id)
+    history.append(begin.node, UCLEANUP, DOWN, begin.cause)
 
 
 def _announce(root: Path, event: str, cluster: configuration.Cluster, number: int, cause: str) -> None:

@@ -126,6 +126,17 @@ def test_hooks_run_in_order_with_what_happened_and_a_bad_one_stops_nothing(tree:
     assert not (tree / "wrong").exists()
 
 
+def test_a_nodedown_that_was_interrupted_is_finished(tree: Path) -> None:
+    hook = tree / "etc/openssi/nodedown.d/say"
+    hook.write_text(f'#!/bin/sh\necho "$1 $OPENSSI_TRANSITION" >>{tree}/said\n')
+    hook.chmod(0o755)
+    see(tree, (2, "alive", "UP", "b"))
+    begin = History(tree).append(2, UP, UCLEANUP, "failed")
+    assert see(tree, (2, "failed", "UP", "b")) == [(2, UCLEANUP, DOWN)]
+    assert see(tree, (2, "failed", "UP", "b")) == []
+    assert (tree / "said").read_text() == f"2 {begin.id}\n"
+
+
 def test_a_torn_line_is_skipped_and_ended(tree: Path) -> None:
     see(tree, (2, "alive", "UP", "b"))
     with (tree / membership.HISTORY).open("a") as stream:
