@@ -6,6 +6,7 @@ The layer starts from a member's own boot device, before there is a root; for a 
 from __future__ import annotations
 
 import json
+import os
 import re
 import secrets
 import shutil
@@ -27,6 +28,7 @@ from openssi.cluster import (
 from openssi.cluster.changes import Change, FileChange, LinkChange, apply_changes
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
+from openssi.cluster.derived_files import read_text_or_empty
 from openssi.cluster.failover_settings import LAYER, FailoverSettings
 from openssi.cluster.first_node_plan import chrony_node_text, chrony_server_text
 from openssi.cluster.fstab import FstabEntry
@@ -40,6 +42,7 @@ from openssi.initrd import codecs, cpio, failover_layer, installed_images
 CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
 _DRIVERS = "/usr/lib/openssi/failover-drivers"
+_EVERY_NODE = "usr/lib/openssi/every-node"
 _RESERVER = "/usr/share/openssi/failover/layer/usr/sbin/fence_disk"
 MIRROR_DRIVER = "drbd usermode_helper=/lib/failover/mirror"  # the kernel calls it when the other copy is lost
 # corosync-qdevice, and the libraries that it loads by itself
@@ -113,15 +116,28 @@ def list_shared_swap(root: Path) -> Iterator[str]:
 
 
 def list_lost_services(root: Path) -> Iterator[str]:
-    """Yield a line for each firewall, network service and unit of the administrator that starts at boot, but not with root failover."""
+    """Yield a line for each firewall, network service, generator and unit of the administrator that starts at boot, but not with root failover."""
     rules = services.load_services(root)
     own = [unit for unit, rule in rules.items() if rule.source == f"/{services.OWN}"]
     for unit in sorted({*own, *(f"{name}.service" for name in _NETWORK_SERVICES)}):
         if (unit not in rules or rules[unit].scope == "init") and services.is_enabled(root, unit):
             yield f"{unit}: starts at no node's boot with root failover (see README.hardmounts, Firewall and services)"
+    for name in _list_lost_generators(root):
+        yield f"{name}: runs on no node with root failover (see README.hardmounts, Firewall and services)"
     # ssi-create masks it unless NFS version 3 is in use.
     if services.is_enabled(root, "rpcbind.socket") and not (root / "etc/systemd/system/rpcbind.socket").is_symlink():
         yield "rpcbind: starts on no member of root failover (see README.hardmounts, Firewall and services)"
+
+
+def _list_lost_generators(root: Path) -> Iterator[str]:
+    """Yield /etc/rc.local, and the generators that the initrd masks beside a root on NFS, but for those of systemd and the NFS server."""
+    if os.access(root / "etc/rc.local", os.X_OK):
+        yield "/etc/rc.local"
+    unnamed = {"nfs-server-generator", *read_text_or_empty(root / _EVERY_NODE).splitlines()}
+    for top in ("etc", "usr/local/lib", "usr/lib"):
+        for path in sorted((root / top / "systemd/system-generators").glob("*")):
+            if path.is_file() and path.name not in unnamed and not path.name.startswith("systemd-"):
+                yield path.name
 
 
 def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]) -> list[str]:
