@@ -62,3 +62,13 @@ def test_a_node_is_switched_off_by_a_command(debian: Chroot) -> None:
     program.chmod(0o755)
     (debian.path / "power").write_text("on\n")
     expect_switching(debian, "2 command /switch\n")
+
+
+def test_a_node_that_cannot_be_switched_on_again_is_fenced_and_named(debian: Chroot) -> None:
+    program = debian.path / "switch"
+    program.write_text("#!/bin/sh\ncase $1 in status) cat /power ;; off) echo off >/power ;; on) exit 1 ;; esac\n")
+    program.chmod(0o755)
+    (debian.path / "power").write_text("on\n")
+    (debian.path / "etc/failover.power").write_text("2 command /switch\n")
+    status, _, errors = debian.status(["busybox", "sh", "/fence_power", "reboot", "2"])
+    assert status == 0 and b"node 2: stays off" in errors

@@ -56,8 +56,13 @@ class FailoverUpdate:
         return f"! node {names}: boot image with the HA layer and {' '.join(self.drivers)}, onto their boot devices"
 
 
-def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say, *, dry: bool) -> FailoverUpdate:
-    """Check that each member can take part, and return the change; Error names what one lacks."""
+def plan_failover_update(
+    cluster: Cluster, settings: FailoverSettings, warn: Say, *, dry: bool, new_copies: bool = False
+) -> FailoverUpdate:
+    """Check that each member can take part, and return the change; Error names what one lacks.
+
+    With ``new_copies`` the caller prepares the copies of ``settings`` before it applies the change.
+    """
     failover.require_shared_boot(cluster.root)
     members = failover_settings.list_members(cluster, settings)
     for node in members:
@@ -67,6 +72,12 @@ def plan_failover_update(cluster: Cluster, settings: FailoverSettings, warn: Say
                 hint=f"ssi-chnode {node.number} --device DEVICE{', or --no-failover' if node.initnode else ''}",
             )
     running = engine_members.query_engine_view(cluster.init_node.number)
+    # Settings that were saved before off: external metadata do not tell what was written since without DRBD.
+    if settings.copies and not (new_copies or running or (cluster.root / failover_settings.LAYER).exists()):
+        raise Error(
+            f"/{failover_settings.SETTINGS}: key 'copies': root failover was off, so the other copy is old",
+            hint="wipe it, and name each again: ssi-failover on --copy",
+        )
     reason = (
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )
@@ -150,11 +161,11 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     if not update.running:
         root_copies.require_metadata(cluster, update.settings.copies)
     with configuration.lock_cluster(root):
-        written, mounted = failover_members.read_next_view(root), derived_files.read_moved(root)
+        written = failover_members.read_next_view(root)
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:
-        moved_filesystems.mount_moved(cluster, mounted)
+        moved_filesystems.mount_moved(cluster)
         for line in moved_filesystems.list_filesystem_problems(cluster, cluster.init_node.number):
             warn(line)
     else:

@@ -24,6 +24,8 @@ from openssi.core.errors import Error
 _NOTICED_S = 90.0  # until membership has surely missed a node
 _LOST_S = 150.0  # corosync takes a node for lost after 2.2 tokens, of up to 60 s
 _BOOT_S = 1200.0
+_FENCE_S = 300
+_TIMED_OUT = 124  # timeout(1)
 _BOARD_HINT = f"/{power_control.BOARDS}: may its user switch the power, and is it the board of this node?"
 _WATCHDOG_S = failover_settings.FailoverSettings.watchdog_s
 # The watchdog gets as long as the engine would wait for it. Then V asks it to stop, or it might reset the node later.
@@ -68,7 +70,7 @@ def try_fence(
     say(f"node {number}: was reset by its {fence}")
 
 
-def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str:
+def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None], *, dry: bool = False) -> str:
     """Let the engine on this node fence node ``number`` as if that had failed; return how long it took, to print.
 
     Error if the node runs on, or another one is lost. For a board we call the engine's agent ourselves: the engine would go on to the next
@@ -86,15 +88,20 @@ def try_engine_fence(cluster: Cluster, number: int, *, dry: bool = False) -> str
     if has_board:
         argv, hint = ["fence_power", "reboot", str(number)], _BOARD_HINT
     else:
-        argv, hint = ["stonith_admin", "--reboot", f"node{number}", "--timeout", "300"], "does its watchdog work?"
+        argv = ["stonith_admin", "--reboot", f"node{number}", "--timeout", str(_FENCE_S)]
+        hint = "does its watchdog work?"
     _sync(cluster, number)
     before = _read_joins()
     start = time.monotonic()
-    # In a session of its own: an interruption between off and on would leave the node off.
-    status, _, errors = run.run_status(["setsid", "--fork", "--wait", IN_LAYER, *argv], timeout=run.PATIENCE_S)
+    # In a session of its own, with its own limit: an interruption between off and on would leave the node off.
+    apart = ["setsid", "--fork", "--wait", "timeout", str(_FENCE_S)]
+    status, _, errors = run.run_status([*apart, IN_LAYER, *argv], timeout=run.PATIENCE_S)
+    complaints = errors.decode(errors="replace").strip().splitlines()
     if status != 0:
-        *_, reason = errors.decode(errors="replace").strip().splitlines() or [f"{argv[0]} has failed"]
-        raise Error(f"node {number}: not fenced: {reason}", hint=hint)
+        failure = f"{argv[0]} has not finished after {_FENCE_S} s" if status == _TIMED_OUT else f"{argv[0]} has failed"
+        raise Error(f"node {number}: not fenced: {complaints[-1] if complaints else failure}", hint=hint)
+    if complaints:
+        warn(complaints[-1])
     seconds = time.monotonic() - start
     lost = _wait_for_loss(before)
     if others := lost - {number}:

@@ -145,10 +145,10 @@ def _mount_options(entry: FstabEntry) -> list[str]:
     ]
 
 
-def mount_moved(cluster: Cluster, before: Sequence[FstabEntry]) -> None:
-    """Let the node that serves the root mount and export the filesystems that are in MOVED_LIST now; it had those ``before``."""
-    # A node that had one for itself still has its unit, which a service would start.
-    for number in cluster.root_capable if set(derived_files.read_moved(cluster.root)) - set(before) else ():
+def mount_moved(cluster: Cluster) -> None:
+    """Let the node that serves the root mount and export the filesystems that are in MOVED_LIST now."""
+    # A node that had one for itself still has its unit, which a service would start. Each time: the last command may have ended before.
+    for number in cluster.root_capable if derived_files.read_moved(cluster.root) else ():
         remote_commands.ask_node(number, ["systemctl", "daemon-reload"])
     remote_commands.ask_node(cluster.init_node.number, [IN_LAYER, "/lib/failover/export", cluster.service_address])
 

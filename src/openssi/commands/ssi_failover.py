@@ -147,7 +147,7 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
                 raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
             _require_layer(cluster)
             engine_votes.require_majority_without(cluster.root, [node.number], "ssi-failover")
-            print(fence_trial.try_engine_fence(cluster, node.number, dry=options.dry_run))
+            print(fence_trial.try_engine_fence(cluster, node.number, print_warning, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
 
@@ -212,6 +212,8 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
 
 
 def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
+    if present is None and not cluster.settings.root_failover:
+        raise Error("root failover is not enabled in this cluster", hint="ssi-create --root-failover yes first")
     settings = present or FailoverSettings(failover.find_root_device())
     if options.witness:
         settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))
@@ -239,13 +241,9 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
 def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> None:
     """Check that each member can take part, then write what it boots from."""
     dry = options.dry_run
-    update = failover_update.plan_failover_update(cluster, settings, print_warning, dry=dry)
-    # Settings that were saved before off: external metadata do not tell what was written since without DRBD.
-    if settings.copies and not (options.copy or update.running or (cluster.root / failover_settings.LAYER).exists()):
-        raise Error(
-            f"/{failover_settings.SETTINGS}: key 'copies': root failover was off, so the other copy is old",
-            hint="wipe it, and name each again: ssi-failover on --copy",
-        )
+    update = failover_update.plan_failover_update(
+        cluster, settings, print_warning, dry=dry, new_copies=bool(options.copy)
+    )
     for line in (
         *failover.list_lost_mounts(cluster),
         *failover.list_shared_swap(cluster.root),

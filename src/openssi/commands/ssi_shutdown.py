@@ -37,6 +37,8 @@ _FORCE_HINT = "see ssi-failover; --force goes on"
 # Past logind: without polkit it denies --check-inhibitors=no to root, too.
 _FORCED = 'systemctl "$1" || systemctl start --no-block --job-mode=replace-irreversibly "$1.target"'
 _STATE = "/usr/lib/openssi/set-state"
+# systemctl fails, too, on a node that shuts down already, or if the shutdown ends it.
+_STAY_UP = ["sh", "-c", f"systemctl is-system-running | grep -qx 'running\\|degraded' && {_STATE} {UP}"]
 
 
 def _parser() -> Parser:
@@ -312,11 +314,12 @@ def _step(
     parallel_commands.run_on_nodes(numbers, [_STATE, SHUTDOWN], timeout=limit / 6)
     command = ["sh", "-c", _FORCED, "sh", verb] if force else ["systemctl", verb]
     try:
-        for answer in parallel_commands.run_on_nodes(numbers, command, timeout=limit / 6):
-            # the connection may end before the answer comes
-            if answer.status not in (0, remote_commands.UNREACHED):
-                text = answer.output.decode(errors="replace").strip()
-                raise Error(f"node {answer.number}: systemctl {verb}: exit status {answer.status}: {text}")
+        answers = parallel_commands.run_on_nodes(numbers, command, timeout=limit / 6)
+        # the connection may end before the answer comes
+        if refusals := [answer for answer in answers if answer.status not in (0, remote_commands.UNREACHED)]:
+            parallel_commands.run_on_nodes([answer.number for answer in refusals], _STAY_UP, timeout=limit / 6)
+            text = refusals[0].output.decode(errors="replace").strip()
+            raise Error(f"node {refusals[0].number}: systemctl {verb}: exit status {refusals[0].status}: {text}")
         if own in numbers:
             return  # this process goes with its node
         _wait(root, numbers, lambda word: word in (DOWN, membership.UCLEANUP), limit, "down", started)

@@ -72,10 +72,12 @@ def test_the_nodes_forget_their_own_units_before_a_new_filesystem_is_mounted(
 ) -> None:
     orders = []
     monkeypatch.setattr(remote_commands, "ask_node", lambda number, argv: orders.append(f"{number} {argv[1]}"))
+    moved_filesystems.mount_moved(cluster)
+    assert orders.pop() == "1 /lib/failover/export" and not orders
     (cluster.root / fstab.MOVED_LIST).write_text("UUID=d /srv ext4 rw 0 0\n")
-    for before in ([], derived_files.read_moved(cluster.root)):
-        moved_filesystems.mount_moved(cluster, before)
-    assert orders == ["1 daemon-reload", "2 daemon-reload", *["1 /lib/failover/export"] * 2]
+    for _ in ("interrupted", "repeated"):
+        moved_filesystems.mount_moved(cluster)
+    assert orders == ["1 daemon-reload", "2 daemon-reload", "1 /lib/failover/export"] * 2
 
 
 def test_a_disk_that_is_not_reserved_does_not_move_with_one_that_is(

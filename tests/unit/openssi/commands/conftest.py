@@ -1,4 +1,4 @@
-"""A cluster of two nodes as a tree, made once and copied for each test."""
+"""A cluster of two nodes as a tree, made once and copied for each test; played machines, and a played engine."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from support import machine_tree
 from support.clusters import EARTH, create_cluster
+from support.played_engine import Engine, make_failover_tree, play_engine
+from support.played_machines import Machines, play_machines
 
 from openssi.cluster import nodes
 from openssi.core import run
@@ -39,3 +41,18 @@ def cluster_tree(made_cluster: Path, tmp_path: Path, monkeypatch: pytest.MonkeyP
     run.run(["cp", "--archive", made_cluster, root])
     monkeypatch.setenv("OPENSSI_ROOT", str(root))
     return root
+
+
+@pytest.fixture
+def machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machines:
+    return play_machines(cluster_tree, monkeypatch)
+
+
+@pytest.fixture
+def failover_tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    return make_failover_tree(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def engine(failover_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Engine:
+    return play_engine(failover_tree, monkeypatch)

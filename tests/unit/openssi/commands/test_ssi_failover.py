@@ -235,7 +235,9 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     before = machine_tree.picture(tmp_path)
     status = run_command("ssi-failover", ["test", *words.split()], monkeypatch)
     assert machine_tree.picture(tmp_path) == before
-    assert says in capsys.readouterr()[status]
+    printed = capsys.readouterr()
+    assert says in printed[status]
+    assert ("no answer" in printed.err) == bool(orders)  # also what an agent says that has done its work
     assert given == orders.split()
 
 
