@@ -6,10 +6,13 @@ import contextlib
 import os
 import select
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Event
 
 from openssi.cluster import configuration, load_figures
+from openssi.cluster.configuration import Cluster
 from openssi.cluster.node_datagrams import NodeDatagrams
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -17,6 +20,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 
 _RELOAD_S = 60.0
+_BACKLOG = 500  # datagrams: four rounds of the largest cluster
 
 
 def _parser() -> Parser:
@@ -24,38 +28,55 @@ def _parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run until stopped. The table of nodes is read again each minute, so that an added node is heard."""
+    """Run until stopped. The table of nodes is read again each minute, so that an added node is heard.
+
+    What waits for the root's server has a thread of its own: while that is busy, the others need this node's load most.
+    """
     _parser().parse_args(argv)
     root = root_directory()
     number = configuration.require_node_number(root)
     cluster = configuration.load_cluster(root)
-    while True:
-        root_moves = sum(node.initnode for node in cluster.nodes) > 1
-        with NodeDatagrams(cluster, number) as datagrams:
-            exchange_loads(root, datagrams, number, seconds=_RELOAD_S, root_moves=root_moves)
-        try:
-            cluster = configuration.load_cluster(root)
-        except Error as problem:
-            print(problem, flush=True)  # until it is corrected, the last good table counts
+    ended = Event()
+    with ThreadPoolExecutor(1) as reader, contextlib.ExitStack() as stack:
+        stack.callback(ended.set)  # or an error would wait for the minute
+        while True:
+            reading = reader.submit(follow_root, cluster, ended)
+            with NodeDatagrams(cluster, number) as datagrams:
+                exchange_loads(root, datagrams, number, until=reading.done)
+            cluster = reading.result()
 
 
-def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, seconds: float, root_moves: bool) -> None:
-    """Send this node's load each two seconds and receive those of the others, for ``seconds``; if the ``root_moves``, renew its lease."""
+def follow_root(cluster: Cluster, ended: Event) -> Cluster:
+    """Return the cluster as it is after a minute, or when the daemon has ``ended``. If its root can move, renew this node's lease meanwhile."""
+    end = time.monotonic() + _RELOAD_S
+    while time.monotonic() < end and not ended.is_set():
+        if sum(node.initnode for node in cluster.nodes) > 1:
+            _renew_lease(cluster.root)
+        ended.wait(load_figures.PERIOD_S)
+    try:
+        return configuration.load_cluster(cluster.root)
+    except Error as problem:
+        print(problem, flush=True)
+        return cluster  # until it is corrected, the last good table counts
+
+
+def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, until: Callable[[], bool]) -> None:
+    """Send this node's load each two seconds and receive those of the others, ``until`` that returns True."""
     last_loads = load_figures.read_loads(root)
-    end = time.monotonic() + seconds
-    due = time.monotonic()
-    while (now := time.monotonic()) < end:
-        if now >= due:
-            due = now + load_figures.PERIOD_S
-            if root_moves:
-                _renew_lease(root)
-            own_load = load_figures.measure_load(root, number)
-            last_loads[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
-            datagrams.send(load_figures.encode_load(own_load))
-            fresh = time.time() - load_figures.STALE_S
-            last_loads = {key: load for key, load in last_loads.items() if load.when >= fresh}
-            files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
-        if select.select([datagrams], [], [], max(0.0, due - time.monotonic()))[0]:
+    while not until():
+        due = time.monotonic() + load_figures.PERIOD_S
+        own_load = load_figures.measure_load(root, number)
+        last_loads[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
+        datagrams.send(load_figures.encode_load(own_load))
+        # On a busy node this round may take all its time: the others are not given up while their datagrams wait.
+        for _ in range(_BACKLOG):
+            if not select.select([datagrams], [], [], 0)[0]:
+                break
+            _receive(datagrams, last_loads)
+        fresh = time.time() - load_figures.STALE_S
+        last_loads = {key: load for key, load in last_loads.items() if load.when >= fresh}
+        files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
+        while (rest := due - time.monotonic()) > 0 and select.select([datagrams], [], [], rest)[0]:
             _receive(datagrams, last_loads)
 
 
