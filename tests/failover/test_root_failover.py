@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -209,8 +210,14 @@ def test_the_whole_cluster_is_switched_off_and_on(members: Members) -> None:
 def test_the_init_role_moves_and_the_engine_fences_the_node_that_has_left_it(members: Members) -> None:
     members.needs("on")
     first = members.server(NUMBERS)
+    members.expect_init_role(first)
+    unit = ["[Service]", "ExecStart=sleep infinity", "[Install]", "WantedBy=multi-user.target"]
+    members.append("/etc/systemd/system/late.service", unit)
+    members.ok(f"systemctl enable --no-reload late && onnode {first} systemctl start late", on=3)
     members.move_root(3 - first)
     members.expect_init_role(3 - first)
+    members.until(f"onnode {3 - first} systemctl is-active late", r"^active$", BOOT_S, on=3)
+    members.ok(f"! onnode {first} systemctl is-active late", on=3)
     members.ok(f"onnode {3 - first} ssi-create --undo --force --yes 2>&1 | grep 'root failover is on'", on=3)
     members.ok(f"ssi-failover test {3 - first} 2>&1 | grep 'serves the root'", on=3)
     assert f"node {first} was fenced after" in members.ok(f"ssi-failover test {first}", on=3)
@@ -243,15 +250,16 @@ def test_a_client_outside_of_the_cluster_keeps_its_lock_when_the_root_moves(
 
 def test_a_fourth_member_comes_and_goes_while_the_root_is_served(members: Members) -> None:
     members.needs("started")
-    members.move_root(1)
-    members.add_machine(4, failover=True)
+    members.move_root(2)
+    members.expect_init_role(2)
+    replace(members, init_node=2).add_machine(4, failover=True)
     members.ok("sed -i 's/x-ssi.node=1:2/&:4/' /etc/fstab")
     members.give_boot_device(4, "--failover")
     members.lab.machines[4].send("reboot\n")
     members.lab.machines[4].wait_end(BOOT_S)
     members.switch_on(4, "own")
     members.lab.machines[4].wait(PROMPT, BOOT_S)
-    assert members.server((*NUMBERS, 4)) == 1
+    assert members.server((*NUMBERS, 4)) == 2
     members.ok("sed -i 's/x-ssi.node=1:2:4/x-ssi.node=1:2/' /etc/fstab")
     members.ok("ssi-chnode 4 --no-failover", on=4)
     members.ok("! ssi-failover | grep 'node 4' && ! onnode 4 pidof corosync sbd")

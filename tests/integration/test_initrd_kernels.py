@@ -184,12 +184,12 @@ def test_mkinitramfs_of_a_member_does_not_look_for_the_root_s_disk(
     place.copy_in(ROOT / "failover/system" / hooks, f"/{hooks}")
     policy, report = place.path / "etc/initramfs-tools/conf.d/driver-policy", place.path / hooks / "zz-report"
     policy.write_text("MODULES=dep\n")  # by Debian's installer
-    report.write_text('echo "$MODULES" >>/modules-policy; exit\n')
+    report.write_text('echo "$MODULES" $RESUME >>/modules-policy; exit\n')
     make = f"mkinitramfs -o /none {kernel.version}"
     place.run(["sh", "-ec", f"{make}; mkdir -p /run/ssi; touch /run/ssi/failover; {make}; rm /run/ssi/failover"])
     policy.unlink()
     report.unlink()
-    assert (place.path / "modules-policy").read_text() == "dep\nmost\n"
+    assert (place.path / "modules-policy").read_text() == "dep\nmost none\n"
 
 
 def test_the_firmware_of_all_network_drivers_is_what_mkinitramfs_takes(

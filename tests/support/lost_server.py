@@ -49,6 +49,9 @@ def lose_the_server(
     written = set(re.findall(r"WRITTEN (\d-\d+)\.", last.log.read_text(errors="replace")))
     last.wait(rf"WRITTEN \d-{len(written) + 2}\.", PATIENCE_S)
 
+    last.send("start echo >>/etc/clustertab\n")  # as ssi-addnode on a node that does not serve the root
+    other.send("start until [ -e /run/ssi/table-changed ]; do sleep 1; done; echo '<5>CHANGED'\n")
+
     # The rules against users and machines outside guard the service address alone.
     other.send("grep -q 00000000:0801 /proc/net/tcp\n")  # port 2049 of all addresses
     assert other.wait(r"/proc/net/tcp: (\d)", PATIENCE_S)[1] == "1"
@@ -67,6 +70,7 @@ def lose_the_server(
     assert SERVES not in back.log.read_text(errors="replace")
 
     other.wait(before_end, PATIENCE_S)
+    eventually(lambda: "] CHANGED" in other.text, "the layer's report of the changed table", every=0.5)
 
     # The whole cluster goes off: no watchdog ends a node that has lost the others, and the root is unmounted.
     _start_impostors(other)
@@ -116,4 +120,6 @@ def check_root(filesystem: Path | str, written: set[str], directory: str = "/wri
     """Fail unless the ``filesystem`` (IMAGE or IMAGE?offset=BYTES) is clean and has all that was ``written``, in ``directory``."""
     run.run(["e2fsck", "-f", "-n", filesystem])
     kept = run.output(["debugfs", "-R", f"ls -p {directory}", filesystem]).decode()
-    assert {name for name in written if f"/{name}/" not in kept} == set()
+    sizes = dict(re.findall(r"/([^/]+)/(\d+)/$", kept, re.MULTILINE))
+    # File N-I has the line I.
+    assert {name for name in written if sizes.get(name) != str(len(name.partition("-")[2]) + 1)} == set()

@@ -66,7 +66,7 @@ def reload_boot_server(cluster: Cluster, say: Callable[[str], None]) -> bool:
     """Make the servers on the init node follow the files made from the table; ``say`` gets a line for each failure.
 
     Returns False if the exports have failed, for which no server's unit fails. On another node nothing is done:
-    the init node watches the table (openssi-refresh.path).
+    the init node watches the table (openssi-refresh.path), with root failover each ten seconds.
     """
     root = cluster.root
     if root != Path("/") or not configuration.is_init_node(root) or not Path("/run/systemd/system").is_dir():

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from openssi.cluster import configuration, kept_files, link_repair
+from openssi.cluster import configuration, failover_settings, kept_files, link_repair
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import systemd
@@ -24,7 +24,9 @@ def main(argv: Sequence[str]) -> int:
     """Run until stopped."""
     _parser().parse_args(argv)
     root = root_directory()
-    repair = link_repair.start_repair(root, partial(print, flush=True), serves=configuration.is_init_node(root))
+    # With root failover the init node has the root by NFS, too, and other nodes have had it before.
+    serves = configuration.is_init_node(root) and not failover_settings.is_member(root)
+    repair = link_repair.start_repair(root, partial(print, flush=True), serves=serves)
     systemd.report_ready()
     while True:
         kept_files.record_processes(root)

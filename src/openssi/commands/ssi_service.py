@@ -10,6 +10,7 @@ from pathlib import Path
 from openssi.cluster import (
     configuration,
     differences,
+    failover_settings,
     membership,
     node_sets,
     parallel_commands,
@@ -106,6 +107,8 @@ def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: boo
 
 def _scope(root: Path, text: str, excluded: Sequence[str]) -> str:
     """Return ``text``, a word or a set of nodes, less ``excluded``, as the policy has it; Error when it is neither."""
+    if text == "init" and failover_settings.uses_failover(root):
+        raise Error("scope 'init': with root failover the unit would run on no node", hint="once: it follows the root")
     if not excluded and (text in services.WORDS or not configuration.cluster_exists(root)):
         return services.check_scope(text)
     cluster = configuration.load_cluster(root)

@@ -39,6 +39,7 @@ class Walk:
     lab: Lab
     steps: GuideSteps
     transcript: Transcript = field(default_factory=Transcript)
+    init_node: int = field(default=1, kw_only=True)  # its console reports the nodes that come up
 
     @property
     def one(self) -> Machine:
@@ -166,10 +167,11 @@ class Walk:
 
     def joined(self, number: int, name: str) -> None:
         """Wait until the init node's console reports the node and the membership has it as UP."""
-        before = len(self.one.text)
-        self.one.wait(rf"nodeup {number}\b", BOOT_S)
-        self.transcript.add(self.one.name, self.one.text[before:], edges=2, keep=["nodeup"])
-        self.one.send("\n")
+        init_node = self.lab.machines[self.init_node]
+        before = len(init_node.text)
+        init_node.wait(rf"nodeup {number}\b", BOOT_S)
+        self.transcript.add(init_node.name, init_node.text[before:], edges=2, keep=["nodeup"])
+        init_node.send("\n")
         pattern = rf"^{number}: UP +{name} +10\.10\.0\.{number} node"
         self.until(self.steps["step-3-4-verify"][0], pattern, BOOT_S)
 

@@ -112,6 +112,7 @@ def test_with_root_failover_the_init_node_boots_as_the_others_and_runs_what_runs
     assert generate(tree, tmp_path / "init") == (started, masked, target)
     assert "/cluster/etc/chrony-init.conf:" in (tmp_path / "init/normal/chrony.service.d/openssi.conf").read_text()
     assert (tmp_path / "init/normal/openssi-role-init").exists()  # follow-root waits for it
+    assert "=/run/ssi/table-changed\n" in (tmp_path / "init/normal/openssi-refresh.path.d/openssi.conf").read_text()
 
 
 def test_an_enabled_init_script_runs_where_the_root_is_served(tree: Path, tmp_path: Path) -> None:
@@ -212,7 +213,11 @@ def test_what_is_enabled_for_the_init_node_cannot_be_started_by_hand_on_another(
     as_node(tree, 2, "node")
     others = {"postgresql.service", "postgresql@.service", "openvpn.service", "fstrim.timer", "docker.socket"}
     assert others <= refused("two")
-    assert refused("two").isdisjoint({"ssh.service", "openvpn@.service"})
+    assert refused("two").isdisjoint({"ssh.service", "openvpn@office.service"})
+    # Nor as a dependency; the instance of this node is exempt.
+    for template in ("postgresql@", "openvpn@"):
+        assert "ConditionPathExists=!" in (tmp_path / f"two/normal/{template}.service.d/openssi.conf").read_text()
+    assert (tmp_path / "two/normal/openvpn@office.service.d/openssi.conf").read_text() == "[Unit]\n"
     as_node(tree, 1, "init")
     assert refused("one") == set()
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import threading
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Interface
@@ -15,11 +16,13 @@ import pytest
 from support import machine_tree
 from support.clusters import EARTH, create_cluster
 from support.commands import invoke
+from support.waiting import PATIENCE_S
 
 from openssi.cluster import (
     boot_services,
     configuration,
     ending_nodes,
+    load_figures,
     membership,
     nodes,
     placement,
@@ -28,8 +31,8 @@ from openssi.cluster import (
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
 from openssi.cluster.placement import LoadlevelSettings
-from openssi.commands import exchange_loads, refresh, ssi_addnode, ssi_chnode, ssi_rmnode
-from openssi.core import prompt
+from openssi.commands import exchange_loads, follow_links, refresh, ssi_addnode, ssi_chnode, ssi_rmnode
+from openssi.core import files, prompt
 from openssi.core.errors import Error
 from openssi.cvip import port_weights
 from openssi.cvip.port_weights import CvipSettings, PortWeight
@@ -317,26 +320,70 @@ def test_loads_are_exchanged_on_while_the_table_is_faulty(tree: Path, monkeypatc
             tables.append([node.number for node in table.nodes])
 
     def exchange(*_: object, **__: object) -> None:
-        (tree / configuration.TABLE).write_text("126\tfaulty\n")
-        if len(tables) == 2:
+        files.write_file(tree / configuration.TABLE, "126\tfaulty\n")
+        if len(tables) == 3:  # the second reading has begun after the fault
             raise KeyboardInterrupt
 
     (tree / "run/ssi").mkdir(parents=True, exist_ok=True)
     (tree / "run/ssi/nodenum").write_text("1\n")
     monkeypatch.setattr(exchange_loads, "NodeDatagrams", Datagrams)
     monkeypatch.setattr(exchange_loads, "exchange_loads", exchange)
+    monkeypatch.setattr(exchange_loads, "_RELOAD_S", 0)
     with pytest.raises(KeyboardInterrupt):
         exchange_loads.main([])
-    assert tables == [[1, 2], [1, 2]]
+    assert tables == [[1, 2]] * 3
 
 
 @pytest.mark.parametrize("root_moves", [False, True])
-def test_with_root_failover_a_node_calls_the_server_before_it_measures_its_load(
+def test_with_root_failover_a_node_renews_its_lease(
     tree: Path, monkeypatch: pytest.MonkeyPatch, root_moves: bool
 ) -> None:
     calls: list[Path] = []
+    cluster = configuration.load_cluster(tree)
+    cluster = replace(cluster, nodes=(cluster.node(1), replace(cluster.node(2), initnode=root_moves)))
     monkeypatch.setattr(os, "statvfs", calls.append)
-    monkeypatch.setattr("openssi.cluster.load_figures.measure_load", Mock(side_effect=KeyboardInterrupt))
-    with pytest.raises(KeyboardInterrupt):
-        exchange_loads.exchange_loads(tree, Mock(), 1, seconds=3600, root_moves=root_moves)
+    exchange_loads.follow_root(cluster, Mock(is_set=Mock(side_effect=[False, True])))
     assert calls == [tree] * root_moves
+
+
+def test_a_node_sends_its_load_while_it_waits_for_the_root(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = threading.Semaphore(0)
+
+    def wait_for_the_root(*_: object) -> None:
+        assert all(sent.acquire(timeout=PATIENCE_S) for _ in range(3))
+        raise KeyboardInterrupt
+
+    (tree / "run/ssi").mkdir(parents=True, exist_ok=True)
+    (tree / "run/ssi/nodenum").write_text("1\n")
+    datagrams = Mock(send=lambda _: sent.release())
+    load = load_figures.measure_load(Path("/"), 1)
+    monkeypatch.setattr(load_figures, "measure_load", lambda *_: load)
+    monkeypatch.setattr(load_figures, "PERIOD_S", 0)
+    monkeypatch.setattr("select.select", lambda *_: ([], [], []))
+    monkeypatch.setattr(exchange_loads, "NodeDatagrams", lambda *_: contextlib.nullcontext(datagrams))
+    monkeypatch.setattr(exchange_loads, "follow_root", wait_for_the_root)
+    with pytest.raises(KeyboardInterrupt):
+        exchange_loads.main([])
+
+
+def test_a_node_without_time_to_spare_still_hears_all_others(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tree / "run/ssi").mkdir(parents=True, exist_ok=True)
+    load = load_figures.measure_load(Path("/"), 1)
+    waiting = [(number, load_figures.encode_load(replace(load, number=number))) for number in (1, 2, 3)]
+    monkeypatch.setattr(load_figures, "measure_load", lambda *_: load)
+    monkeypatch.setattr(load_figures, "PERIOD_S", 0)
+    monkeypatch.setattr("select.select", lambda *_: (waiting, [], []))
+    exchange_loads.exchange_loads(tree, Mock(receive=waiting.pop), 1, until=Mock(side_effect=[False, True]))
+    assert set(load_figures.read_loads(tree, now=0)) == {1, 2, 3}
+
+
+@pytest.mark.parametrize("member", [False, True])
+def test_with_root_failover_the_init_node_follows_links_as_the_others_do(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, member: bool
+) -> None:
+    start = Mock(side_effect=KeyboardInterrupt)
+    monkeypatch.setattr("openssi.cluster.link_repair.start_repair", start)
+    monkeypatch.setattr("openssi.cluster.failover_settings.is_member", lambda _: member)
+    with pytest.raises(KeyboardInterrupt):
+        follow_links.main([])
+    assert start.call_args.kwargs == {"serves": not member}

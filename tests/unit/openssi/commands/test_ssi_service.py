@@ -54,6 +54,14 @@ def test_a_unit_that_cannot_start_is_named(
     assert capsys.readouterr().err.startswith(f"warning: {unit}.service: no unit file is installed")
 
 
+def test_with_root_failover_no_unit_is_given_to_the_node_with_the_disk(
+    calls: list[str], cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (cluster_tree / "run/ssi/failover").touch()
+    assert invoke(monkeypatch, ssi_service, "set", "mariadb", "init", "--now") == 1
+    assert "would run on no node" in capsys.readouterr().err and not calls
+
+
 def test_a_unit_that_may_still_run_is_started_nowhere(
     calls: list[str], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
