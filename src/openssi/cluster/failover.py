@@ -51,7 +51,16 @@ _WITNESS_PROGRAMS = [
     *(f"/usr/lib/*/{name}" for name in ("libsoftokn3.so", "libfreebl3.so", "libfreeblpriv3.so", "libsqlite3.so.0")),
 ]
 # Of the units that start at boot only beside the root's disk, those that an administrator would miss
-_NETWORK_SERVICES = ("nftables", "ufw", "NetworkManager", "systemd-networkd", "systemd-resolved")
+_NETWORK_SERVICES = (
+    "nftables",
+    "ufw",
+    "firewalld",
+    "shorewall",
+    "shorewall6",
+    "NetworkManager",
+    "systemd-networkd",
+    "systemd-resolved",
+)
 _AUTHKEY, _KEY_BYTES = "etc/corosync/authkey", 256  # corosync-keygen(8)
 
 
@@ -85,16 +94,15 @@ def require_shared_boot(root: Path) -> None:
 
 
 def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
-    """Yield a line for each disk's filesystem in /etc/fstab that no node mounts with root failover, or without its limits, and one for the init node's others."""
+    """Yield a line for each filesystem in /etc/fstab that no node mounts with root failover, or without its limits, and one for the init node's others."""
     text = (cluster.root / "etc/fstab").read_text(errors="replace")
     lost = []
     for entry in fstab.parse_fstab(text):
-        on_disk = entry.device.startswith(("/dev/", "UUID=", "LABEL=", "PARTUUID="))
         if entry.moves:
             lost.append(entry.point)
             if limits := [option for option in entry.options if option in ("nosuid", "nodev", "noexec")]:
                 yield f"/etc/fstab: {entry.point}: {','.join(limits)}: without effect, since each node reaches it through the root's NFS"
-        elif on_disk and entry.point != "/" and entry.nodes is None:
+        elif entry.point not in ("/", "/tmp") and entry.nodes is None:  # noqa: S108 - each node has one
             lost.append(entry.point)
             yield f"/etc/fstab: {entry.point}: mounted on no node with root failover: move it onto the root, or give it x-ssi.node="
     number = cluster.init_node.number

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from openssi.cluster import parallel_commands
+from openssi.cluster import membership, parallel_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, find_layer_root
 from openssi.core import run
 from openssi.core.errors import Error
 
 _ENDED = "engine-ended"  # by /lib/failover/stop
+_HANDOVER_S = 100.0  # as long as follow-root waits on the new init node
 _UNFENCED, _SWITCHED_OFF = "unfenced.{}", "switched-off.{}"  # see fence_manual
 
 
@@ -99,6 +101,23 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
         who = "no other node can" if target is None else f"node {target} cannot"
         raise Error(f"{who} take the root now: down, on standby, or without the root's disk", hint="ssi-failover")
     return target
+
+
+def await_former_init_node(root: Path) -> list[str]:
+    """Wait until a node that has left the root has ended what runs once per cluster; return a warning for one that is late.
+
+    If it shut down before, the new init node would not wait for these services any more.
+    """
+    servers = {member.number for member in query_engine() if member.serves}
+    end = time.monotonic() + _HANDOVER_S
+    while True:
+        members = membership.read_members(root) if (root / membership.MEMBERS).exists() else {}
+        former = [
+            n for n, m in members.items() if m.role == "init" and m.state in membership.LIVING and n not in servers
+        ]
+        if not former or time.monotonic() >= end:
+            return [f"node {number}: has not ended the services of the init node yet" for number in former]
+        time.sleep(0.5)
 
 
 def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) -> str:

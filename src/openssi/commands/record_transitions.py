@@ -35,8 +35,8 @@ def main(argv: Sequence[str]) -> int:
     settled = root / "run/ssi/settled"
     if options.settled:
         settled.touch()
-    # One at a time: a hook may take long, and the next call does the rest.
-    with files.lock_file(root / "run/ssi/transitions.lock"):
+    # One at a time: a hook may take long, and the next call does the rest. After a move, the former init node may still be in one.
+    with files.lock_file(root / f"{membership.HISTORY}.lock"):
         (root / "run/ssi/record-due").unlink(missing_ok=True)  # member-event starts another one for the next change
         came_up = record_transitions(root, settled=settled.exists())
     renew_boot_devices(root, came_up)

@@ -175,6 +175,10 @@ def _place_root(cluster: Cluster, settings: FailoverSettings | None, options: ar
         print(failover_engine.move_root(cluster.root_capable, node, dry=options.dry_run))
     else:
         print(failover_engine.set_standby(cluster.root_capable, node, standby, dry=options.dry_run))
+    if not options.dry_run:
+        sys.stdout.flush()
+        for line in failover_engine.await_former_init_node(cluster.root):
+            print_warning(line)
     return 0
 
 

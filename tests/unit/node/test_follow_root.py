@@ -58,8 +58,8 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (top / "run/ssi/failover").touch()
     (top / "usr/lib/systemd/system-generators").symlink_to(NODE / "usr/lib/systemd/system-generators")
     (top / "usr/lib/openssi/services").write_text("ssh.service every\ncron.service once\nown.service 2\n")
-    for unit in ("ssh", "cron", "own", "database"):
-        (top / f"usr/lib/systemd/system/{unit}.service").touch()
+    for unit in ("ssh.service", "cron.service", "own.service", "database.service", "mail.socket"):
+        (top / "usr/lib/systemd/system" / unit).touch()
     as_node(top, 2, "node")
     return top
 
@@ -116,6 +116,7 @@ def test_no_unit_of_every_node_is_taken_for_one_that_runs_once_after_a_reload_th
     [
         ("", "cron.service database.service"),
         ("cron.service every\nown.service once\n", "database.service own.service"),
+        ("mail.socket once\n", "cron.service database.service mail.service mail.socket"),
         ("cron.service none\ndatabase.service 1:2\n", "cron.service"),
     ],
 )

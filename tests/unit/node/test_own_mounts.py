@@ -164,7 +164,7 @@ def test_each_generator_of_systemd_reads_this_node_s_lines(name: str, tree: Path
     assert script(wrapper, tree, tree / "units", tree / "other", tree / "other") == ""  # it is not installed
     generator.write_text(
         f'#!/bin/sh\ncat "${variable}"\nmkdir "$1/remote-fs.target.requires"\n'
-        'ln -s ../data.mount "$1/remote-fs.target.requires/"\n'
+        'ln -s ../data.mount ../nas.automount "$1/remote-fs.target.requires/"\n'
     )
     generator.chmod(0o755)
     (tree / "usr/lib/openssi/lines-here").symlink_to(NODE / "usr/lib/openssi/lines-here")
@@ -172,3 +172,4 @@ def test_each_generator_of_systemd_reads_this_node_s_lines(name: str, tree: Path
     output = script(wrapper, tree, tree / "units", tree / "other", tree / "other")
     assert [line.split()[0] for line in output.splitlines()] == ["mine"]
     assert (tree / "units/openssi-node.target.wants/data.mount").readlink() == Path("../data.mount")
+    assert (tree / "units/openssi-node.target.wants/nas.automount").is_symlink()

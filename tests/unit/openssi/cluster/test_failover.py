@@ -163,9 +163,11 @@ def test_filesystems_that_are_not_moved_with_the_root_are_named(cluster: Cluster
         "UUID=d /srv ext4 x-ssi.node=1 0 2",
         "UUID=e none swap sw,x-ssi.node=1 0 0",
         "tmpfs /tmp tmpfs size=1G 0 0",
+        "nas:/backup /backup nfs defaults 0 0",
     ]
     (cluster.root / "etc/fstab").write_text("\n".join([*lines, ""]))
-    nobody, first = failover.list_lost_mounts(cluster)
+    nobody, remote, first = failover.list_lost_mounts(cluster)
+    assert remote.startswith("/etc/fstab: /backup: mounted on no node")
     assert nobody.startswith("/etc/fstab: /home: mounted on no node")
     assert first.startswith("/etc/fstab: /srv: stays with node 1")
 

@@ -74,6 +74,25 @@ def test_a_dry_run_changes_nothing(
     assert machine_tree.picture(tmp_path) == before
 
 
+@pytest.mark.parametrize("late", [False, True])
+def test_a_move_returns_when_the_former_init_node_has_ended_its_services(
+    late: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
+    (tmp_path / membership.MEMBERS).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / membership.MEMBERS).touch()
+    roles = ["node", "init", "init"]
+    monkeypatch.setattr(failover_engine, "move_root", lambda *_, **__: "moved")
+    monkeypatch.setattr(failover_engine, "query_engine", lambda: [EngineMember(2, online=True, serves=True)])
+    monkeypatch.setattr(failover_engine, "_HANDOVER_S", 0 if late else 3600)
+    monkeypatch.setattr(
+        membership, "read_members", lambda _: {1: Member(1, UP, "", roles.pop(), ""), 2: Member(2, UP, "", "init", "")}
+    )
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    assert run_command("ssi-failover", ["move"], monkeypatch) == 0
+    assert (len(roles), "node 1: has not ended" in capsys.readouterr().err) == ((2, True) if late else (0, False))
+
+
 @pytest.mark.parametrize("words", ["on --copy 2:/dev/sda2", "off"])
 def test_what_depends_on_a_running_engine_is_done_on_the_init_node(
     words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
