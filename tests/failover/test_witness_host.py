@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
+from support.faulty_switch import run_switch
+from support.member_consoles import find_server, switch_all_off, wait_for_engine
+from support.member_watch import Watch
+from support.partitions import MEETING_S
 from support.tools import needs
-from support.waiting import eventually
+from support.waiting import PATIENCE_S, eventually
 from support.witness import read_qnetd_line, run_beside_witness
 
 from openssi.cluster.failover_settings import FailoverSettings
@@ -17,6 +25,7 @@ from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
+from openssi_build.lab.small_members import SmallMembers
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
@@ -28,24 +37,86 @@ def count_votes(debian: Chroot) -> int:
     return debian.output(["openssi-witness"]).count(b"has the vote")
 
 
-def test_the_node_that_is_left_takes_the_root_over(project: Project, root: Path, cache: Path, tmp_path: Path) -> None:
+@contextmanager
+def run_witness(project: Project, directory: Path) -> Iterator[tuple[SmallMembers, Chroot, Callable[[], object]]]:
+    """Yield two machines that are off, the system of their witness, and a function that ends that."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host="10.0.2.2")
-    with Chroot(package_chroot.machine_base(root, cache)) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        disk = small_members.make_root(project, debian.path, tmp_path, small_members.NODES[:2])
+    base = package_chroot.machine_base(project.root, project.cache)
+    with Chroot(base) as debian, Lab(directory, directory, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, directory, small_members.NODES[:2])
         run_beside_witness(debian, "fetch 127.0.0.1")
-        shutil.copytree(debian.path / WITNESS_KEYS, tmp_path / "root" / WITNESS_KEYS)
-        witness = run.start_program(
-            debian.command(read_qnetd_line().split(), network=True), log_to=tmp_path / "witness"
-        )
+        shutil.copytree(debian.path / WITNESS_KEYS, directory / "root" / WITNESS_KEYS)
+        argv = debian.command(read_qnetd_line().split(), network=True)
+        witness = run.start_program(argv, log_to=directory / "witness")
         try:
             members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
-
-            def lose(machine: Machine) -> None:
-                eventually(lambda: count_votes(debian) == 2, "the votes of both nodes")
-                machine.kill()
-
-            _, written = lost_server.lose_the_server(members, lose)
+            yield members, debian, partial(run.stop_program, witness)
         finally:
             run.stop_program(witness)
-    lost_server.check_root(disk, written)
+
+
+def test_the_node_that_is_left_takes_the_root_over(project: Project, tmp_path: Path) -> None:
+    with run_witness(project, tmp_path) as (members, debian, _):
+
+        def lose(machine: Machine) -> None:
+            eventually(lambda: count_votes(debian) == 2, "the votes of both nodes")
+            machine.kill()
+
+        _, written = lost_server.lose_the_server(members, lose)
+    lost_server.check_root(members.disks[1], written)
+
+
+@pytest.mark.timeout(3600)
+def test_the_witness_chooses_one_of_two_nodes_that_run(project: Project, tmp_path: Path) -> None:
+    with run_switch() as switch, run_witness(project, tmp_path) as (members, debian, _):
+        lab, watch = members.lab, Watch(replace(members, netdev=switch.netdev))
+
+        def stay_apart(server: int, resets: int) -> None:
+            """The other node starts again while it reaches the witness alone, and must not take the vote."""
+            watch.until(lambda: watch.resets == resets, f"the reset of node {3 - server}")
+            watch.wait_for_writers(1)
+            watch.until(lambda: "the engine runs" in lab.machines[3 - server].text, "its engine")
+            watch.pass_time(3 * MEETING_S)
+            watch.wait_for_writers(1)
+            assert (watch.resets, find_server(lab)) == (resets, server)
+            switch.cuts = ()
+            watch.wait_for_all()
+
+        def prepare_cut() -> int:
+            watch.move_root(2)
+            watch.until(lambda: count_votes(debian) == 2, "the votes of both nodes")
+            watch.hold_locks()
+            return watch.resets + 1
+
+        watch.wait_for_all()
+        resets = prepare_cut()
+        switch.cuts = [{1, 2}]
+        stay_apart(1, resets)  # the lower number wins a tie
+
+        resets = prepare_cut()
+        lab.machines[1].kill()
+        wait_for_engine(lab.machines[2], "node2")
+        switch.cuts = [{1, 2}]
+        stay_apart(2, resets)  # but not against the node that has the vote
+
+        written = switch_all_off(lab)
+    lost_server.check_root(members.disks[1], written)
+
+
+def test_a_node_starts_without_the_other_one_and_the_witness(project: Project, tmp_path: Path) -> None:
+    with run_witness(project, tmp_path) as (members, _, end_witness):
+        end_witness()
+        alone = members.start(2, "ssi.alone")
+        alone.wait("WRITTEN ", PATIENCE_S)
+        # The other one is repaired: from then on the first asks the witness again.
+        watch = Watch(members)
+        watch.wait_for_all()
+        asks = "/in-layer corosync-quorumtool -s | tr -d '\\n' | grep -q 'Expected votes: *3.*Flags:.*Qdevice'"
+        alone.send(f"start until {asks}; do sleep 1; done; echo '<5>ASKS'\n")
+        watch.until(lambda: "] ASKS" in alone.text, "the vote of the witness")
+        watch.pass_time(MEETING_S)
+        watch.wait_for_all()
+        assert watch.resets == 0
+        written = switch_all_off(members.lab)
+    lost_server.check_root(members.disks[1], written)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from openssi.core.qemu import Machine
 from openssi_build.lab.small_members import SmallMembers
-from support.member_consoles import SETTLED, ask_engine, find_server, is_alive, list_servers
+from support.member_consoles import SETTLED, ask_engine, find_server, is_alive, list_servers, type_in_layer
 from support.waiting import eventually
 
 _FLOCK = "/lib/ld --library-path /lib /lib/flock"
@@ -69,6 +69,15 @@ class Watch:
             return sum(machine.text.count("WRITTEN ") > before.get(machine, 0) + 1 for machine in lab.machines.values())
 
         self.until(lambda: bool(list_servers(lab)) and count_writers() >= count, f"new files of {count} nodes")
+
+    def move_root(self, number: int) -> None:
+        """Let node ``number`` serve the root."""
+        lab = self.members.lab
+        if list_servers(lab) != [number]:
+            type_in_layer(lab.machines[number], f"crm_resource --resource root --move --node node{number}")
+            self.until(lambda: list_servers(lab) == [number], f"the root on node {number}")
+            type_in_layer(lab.machines[number], "crm_resource --resource root --clear")
+            self.wait_for_all()
 
     def wait_for_all(self) -> None:
         """Wait until all members write and take part: one that has not joined the engine is on the root, too."""
