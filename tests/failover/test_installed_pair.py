@@ -157,7 +157,8 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
     members.install_packages(project.apt().download([name]))
     members.ok(f"ssi-kernel set {version}")
     members.ok("touch /usr/share/openssi/failover/layer/etc/upgraded")
-    members.ok("ssi-status --check | grep 'ssi-failover update' && ssi-failover update")
+    members.ok("ssi-status --check | grep 'ssi-failover update'")
+    members.ok("dpkg-trigger --no-await /usr/sbin/sbd && dpkg --triggers-only --pending")  # as its upgrade does
     first = members.server(PAIR)
     for on, other in ((first, 3 - first), (3 - first, first)):
         members.ok(f"({LOAD}) >/run/load.log 2>&1 & true", on=on)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
+from support.faulty_switch import run_switch
 from support.member_consoles import (
     find_server,
     switch_all_off,
@@ -18,6 +19,7 @@ from support.member_consoles import (
     wait_for_writers,
 )
 from support.member_watch import Watch
+from support.partitions import play_partition
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
@@ -53,6 +55,14 @@ def cut_power(lab: Lab) -> None:
 def break_disk(machine: Machine) -> None:
     """Let the disk of ``machine`` answer each request with an error, until it is switched on again."""
     machine.monitor("human-monitor-command", **{"command-line": "drive_del disk"})
+
+
+def wait_for_equal_copies(lab: Lab) -> None:
+    """Wait until DRBD on the server says that both copies are complete."""
+    server = lab.machines[find_server(lab)]
+    count = server.text.count("] COMPLETE")
+    server.send("start until grep -q UpToDate/UpToDate /proc/drbd; do sleep 1; done; echo '<5>COMPLETE'\n")
+    wait_for_more(server, "] COMPLETE", count)
 
 
 def replay_journal(disk: Path) -> Path:
@@ -114,6 +124,24 @@ def test_the_node_with_the_other_copy_takes_over_and_nothing_that_was_written_is
         alone.wait("failover: this node has left the root", PATIENCE_S)
         alone.wait_end(PATIENCE_S)
     lost_server.check_root(f"{disks[last]}?offset={MIB}", written)
+
+
+@pytest.mark.timeout(3600)
+def test_no_write_is_lost_when_the_copies_lose_each_other(project: Project, tmp_path: Path) -> None:
+    with run_switch() as switch, open_members(project, tmp_path) as members:
+        lab, watch = members.lab, Watch(replace(members, netdev=switch.netdev))
+        watch.wait_for_all()
+        # Corosync gives up the same node each time: first the one, then the other has the copy that is served.
+        link = ("server", "successor")
+        for server, pairs in ((1, [link]), (2, [link]), (1, [link, ("successor", "witness")])):
+            wait_for_equal_copies(lab)
+            watch.move_root(server)
+            play_partition(watch, switch, pairs)
+        wait_for_equal_copies(lab)
+        last = find_server(lab)
+        written = switch_all_off(lab)
+    lost_server.check_root(f"{members.disks[last]}?offset={MIB}", written)
+    lost_server.check_root(replay_journal(members.disks[3 - last]), written)
 
 
 def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project: Project, tmp_path: Path) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
-import re
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -17,6 +15,7 @@ from support.faulty_switch import FaultySwitch, run_switch
 from support.management_board import PASSWORD, USER, started_board
 from support.member_consoles import find_server, is_alive, list_servers, switch_all_off, type_in_layer
 from support.member_watch import Watch
+from support.partitions import MEETING_S, PAIRS, ROLES, TRIED, play_partition
 from support.tools import needs
 
 from openssi.cluster.failover_settings import FailoverSettings
@@ -27,30 +26,7 @@ from openssi_build.upstream import chroot
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 
-ROLES = ("server", "successor", "witness")
-PAIRS = list(itertools.combinations(ROLES, 2))
-TRIED = re.compile("the engine runs|this node boots when it does")
-MEETING_S = 20  # for an engine that has started to meet those that it reaches
 LEASE_S = 20  # with the default times
-
-
-def play_partition(watch: Watch, switch: FaultySwitch, pairs: list[tuple[str, str]]) -> None:
-    """Cut ``pairs`` of roles from each other until a member was reset and has tried to join again."""
-    lab, before = watch.members.lab, watch.resets
-    server = find_server(lab)
-    numbers = dict(zip(ROLES, (server, 3 - server, 3), strict=True))
-    watch.hold_locks()
-    begin = time.monotonic()
-    switch.cuts = [{numbers[role] for role in pair} for pair in pairs]
-    watch.until(lambda: watch.resets > before, f"a reset after {switch.cuts}")
-    print(f"{pairs}: the first reset after {time.monotonic() - begin:.1f} s", flush=True)
-    watch.wait_for_writers(2)
-    watch.until(lambda: all(TRIED.search(machine.text) for machine in lab.machines.values()), "all engines")
-    watch.pass_time(MEETING_S)
-    watch.wait_for_writers(2)
-    print(f"{pairs}: {watch.resets - before} resets, server {server}, then {find_server(lab)}", flush=True)
-    switch.cuts = ()
-    watch.wait_for_all()
 
 
 def start_while_cut(watch: Watch, switch: FaultySwitch, number: int, missed: int) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 
 from openssi.core.qemu import Machine
 from openssi_build.lab.machines import Lab
@@ -82,4 +83,7 @@ def switch_all_off(lab: Lab) -> set[str]:
     assert not reset, "reset while the cluster went down"
     logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
     assert "THE LOCK WAS GIVEN TWICE" not in logs
-    return set(re.findall(r"WRITTEN (\d-\d+)\.", logs))
+    written = Counter(re.findall(r"WRITTEN (\d-\d+)\.", logs))
+    # A node that restarts goes on after its last file on the root.
+    assert not [name for name, count in written.items() if count > 1], "lost, and written again"
+    return set(written)
