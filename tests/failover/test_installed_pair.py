@@ -158,7 +158,9 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
     members.ok(f"ssi-kernel set {version}")
     members.ok("touch /usr/share/openssi/failover/layer/etc/upgraded")
     members.ok("ssi-status --check | grep 'ssi-failover update'")
-    members.ok("dpkg-trigger --no-await /usr/sbin/sbd && dpkg --triggers-only --pending")  # as its upgrade does
+    # As its upgrade does; dpkg succeeds even if the update fails.
+    report = members.ok("dpkg-trigger --no-await /usr/sbin/sbd && dpkg --triggers-only --pending")
+    assert "take part in root failover" in report and "not all members have the new engine" not in report
     first = members.server(PAIR)
     for on, other in ((first, 3 - first), (3 - first, first)):
         members.ok(f"({LOAD}) >/run/load.log 2>&1 & true", on=on)
