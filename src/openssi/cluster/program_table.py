@@ -14,7 +14,7 @@ from collections.abc import Collection
 from itertools import takewhile
 from pathlib import Path
 
-from openssi.cluster import fstab
+from openssi.cluster import derived_files, fstab
 from openssi.cluster.placement import LIST, STAY, LoadlevelSettings
 from openssi.core.errors import Error, file_error
 
@@ -58,9 +58,10 @@ def _own_directories(root: Path, init_node: int) -> list[str]:
         os.fsdecode(path.read_bytes()) if path.exists() else ""
         for path in (root / "etc/fstab", root / "proc/1/mountinfo")
     )
-    exported = fstab.exported_mount_points(table, init_node)
     if (root / fstab.MOVED_LIST).exists():  # with root failover, the init node's disks are its own, too
-        exported = [entry.point for entry in fstab.parse_fstab(os.fsdecode((root / fstab.MOVED_LIST).read_bytes()))]
+        exported = [entry.point for entry in derived_files.read_moved(root)]
+    else:
+        exported = fstab.exported_mount_points(table, init_node)
     listed = (os.path.normpath(f"/{point.lstrip('/')}") for point in fstab.own_mount_points(table, exported))
     mounted = _merge_mount_points(fstab.unshared_mount_points(table, exported, mountinfo))
     # In the words of a command, the library takes a comma or colon for the end of a path.

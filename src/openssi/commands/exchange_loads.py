@@ -37,16 +37,19 @@ def main(argv: Sequence[str]) -> int:
     number = configuration.require_node_number(root)
     cluster = configuration.load_cluster(root)
     ended = Event()
-    with ThreadPoolExecutor(1) as reader, contextlib.ExitStack() as stack:
-        stack.callback(ended.set)  # or an error would wait for the minute
+    reader = ThreadPoolExecutor(1)
+    try:
         while True:
-            reading = reader.submit(follow_root, cluster, ended)
+            reading = reader.submit(await_next_table, cluster, ended)
             with NodeDatagrams(cluster, number) as datagrams:
                 exchange_loads(root, datagrams, number, until=reading.done)
             cluster = reading.result()
+    finally:
+        ended.set()  # or an error would wait for the minute
+        reader.shutdown()
 
 
-def follow_root(cluster: Cluster, ended: Event) -> Cluster:
+def await_next_table(cluster: Cluster, ended: Event) -> Cluster:
     """Return the cluster as it is after a minute, or when the daemon has ``ended``. If its root can move, renew this node's lease meanwhile."""
     end = time.monotonic() + _RELOAD_S
     while time.monotonic() < end and not ended.is_set():

@@ -342,7 +342,7 @@ def test_with_root_failover_a_node_renews_its_lease(
     cluster = configuration.load_cluster(tree)
     cluster = replace(cluster, nodes=(cluster.node(1), replace(cluster.node(2), initnode=root_moves)))
     monkeypatch.setattr(os, "statvfs", calls.append)
-    exchange_loads.follow_root(cluster, Mock(is_set=Mock(side_effect=[False, True])))
+    exchange_loads.await_next_table(cluster, Mock(is_set=Mock(side_effect=[False, True])))
     assert calls == [tree] * root_moves
 
 
@@ -361,7 +361,7 @@ def test_a_node_sends_its_load_while_it_waits_for_the_root(tree: Path, monkeypat
     monkeypatch.setattr(load_figures, "PERIOD_S", 0)
     monkeypatch.setattr("select.select", lambda *_: ([], [], []))
     monkeypatch.setattr(exchange_loads, "NodeDatagrams", lambda *_: contextlib.nullcontext(datagrams))
-    monkeypatch.setattr(exchange_loads, "follow_root", wait_for_the_root)
+    monkeypatch.setattr(exchange_loads, "await_next_table", wait_for_the_root)
     with pytest.raises(KeyboardInterrupt):
         exchange_loads.main([])
 
