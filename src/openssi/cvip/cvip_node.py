@@ -100,6 +100,8 @@ class CvipNode:
                 changed |= self._ping_servers()
             if changed or time.monotonic() >= self._full_look_due:
                 began, changed = time.process_time(), False
+                if self._cluster.follow(opening=True):  # or two nodes would direct after a move of the root
+                    return
                 self._follow(cluster)
                 self._full_look_due = time.monotonic() + choose_pause(time.process_time() - began, _FULL_LOOK_S)
 
