@@ -159,7 +159,7 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
     members.ok("touch /usr/share/openssi/failover/layer/etc/upgraded")
     members.ok("ssi-status --check | grep 'ssi-failover update'")
     # As its upgrade does; dpkg succeeds even if the update fails.
-    report = members.ok("dpkg-trigger --no-await /usr/sbin/sbd && dpkg --triggers-only --pending")
+    report = members.ok("dpkg-reconfigure openssi-failover")
     assert "take part in root failover" in report and "not all members have the new engine" not in report
     first = members.server(PAIR)
     for on, other in ((first, 3 - first), (3 - first, first)):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -91,6 +92,21 @@ def test_a_program_needs_no_sections_but_all_of_its_segments(data: Path) -> None
 def test_a_program_in_sbin_leaves_the_link_to_the_modprobe_of_the_boot_image(data: Path) -> None:
     _, own = codecs.read_segments(failover_layer.pack_layer(Path("/"), {}, data, ["/sbin/ldconfig"]), "layer")
     assert [entry.name for entry in own.entries] == ["bin", "bin/ldconfig"]
+
+
+def test_a_new_library_gets_into_the_layer_whose_texts_stay(data: Path) -> None:
+    (data / "layer").mkdir()
+    (data / "layer/script").write_text("#!/bin/sh\n")
+    pack_program(data, "answer()", "-lanswer", f"-Wl,-rpath,{data}/private")
+    layer, library = data / "layer.img", data / "private/libanswer.so"
+    pack = partial(failover_layer.pack_layer, Path("/"), {"etc/hosts": "ours"}, data, [f"{data}/program"])
+    renew = partial(failover_layer.renew_programs, Path("/"), layer, data)
+    layer.write_bytes(pack())
+    assert renew() == ([], pack())
+    library.write_bytes(library.read_bytes() + b"newer")
+    assert renew() == ([str(library)], pack())
+    (data / "layer/script").write_text("#!/bin/sh\n# It needs other texts.\n")
+    assert renew() == ([], layer.read_bytes())
 
 
 def test_no_file_of_this_machine_gets_into_the_layer_of_another_tree(data: Path) -> None:

@@ -5,6 +5,7 @@ The layer starts from a member's own boot device, before there is a root; for a 
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -14,6 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from openssi.cluster import (
+    configuration,
     disk_login,
     failover_settings,
     fstab,
@@ -43,7 +45,7 @@ CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
 _DRIVERS = "/usr/lib/openssi/failover-drivers"
 _EVERY_NODE = "usr/lib/openssi/every-node"
-_RESERVER = "/usr/share/openssi/failover/layer/usr/sbin/fence_disk"
+RESERVER = "/usr/share/openssi/failover/layer/usr/sbin/fence_disk"
 MIRROR_DRIVER = "drbd usermode_helper=/lib/failover/mirror"  # the kernel calls it when the other copy is lost
 # corosync-qdevice, and the libraries that it loads by itself
 _WITNESS_PROGRAMS = [
@@ -206,8 +208,8 @@ def require_reservations(members: Sequence[Node], settings: FailoverSettings) ->
         if settings.reserve_disk and node.initnode:
             remote_commands.ask_node(
                 node.number,
-                [_RESERVER, "try", settings.device],
-                hint="apt install sg3-utils; if the disk knows no persistent reservations: reserve-disk = false",
+                [RESERVER, "try", settings.device],
+                hint="apt install sg3-utils; a disk without persistent reservations needs another fence",
             )
 
 
@@ -235,6 +237,20 @@ def is_layer_current(cluster: Cluster, settings: FailoverSettings) -> bool:
     """Return True if the members' boot image has the programs that are installed, and the present configuration."""
     path = cluster.root / LAYER
     return path.exists() and path.read_bytes() == _pack_layer(cluster, settings)
+
+
+def renew_layer(root: Path, *, dry: bool = False) -> str:
+    """Put the installed programs and libraries into the HA layer, and change none of its settings.
+
+    Returns which were out of date, as words to print; empty if none was, or root failover is off. The images are made afterwards.
+    """
+    if not (root / LAYER).exists():
+        return ""
+    with contextlib.nullcontext() if dry else configuration.lock_cluster(root):
+        names, layer = failover_layer.renew_programs(root, root / LAYER)
+        if names and not dry:
+            apply_changes(root, [FileChange(str(LAYER), layer)], Journal(root), lambda _: None)
+    return "".join(names[:1]) + (f" and {len(names) - 1} more" if names[1:] else "")
 
 
 def _pack_layer(cluster: Cluster, settings: FailoverSettings) -> bytes:

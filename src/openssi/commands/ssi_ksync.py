@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import asdict
+from pathlib import Path
 
-from openssi.cluster import boot_services, configuration, differences, kernel_choice, localboot
+from openssi.cluster import boot_services, configuration, differences, failover, kernel_choice, localboot
+from openssi.cluster.failover_settings import LAYER
 from openssi.commands import mkinitrd, root_directory
 from openssi.commands.parsers import Parser, make_parser
+from openssi.core.errors import Error
 from openssi.initrd import installed_images
 from openssi.netboot import dhcp, kernel_images
 from openssi.netboot.sync import TftpChanges
@@ -35,9 +38,11 @@ def main(argv: Sequence[str]) -> int:
         *(["--dry-run"] if options.dry_run else []),
         *(["--quiet"] if options.quiet or options.json else []),
     ]
+    stale = _renew_layer(root, dry=options.dry_run or not options.build) if options.build or not options.quiet else []
     failed = mkinitrd.main(words) if options.build else 0
     # A call that made the images has already reported their problems; --quiet is for hooks, which make them too.
     warnings = [] if options.build or options.quiet else list(installed_images.list_image_problems(root))
+    warnings += stale
     if options.dry_run:
         settings = kernel_choice.current_settings(cluster, kernel_images.find_kernel_images(root))
         changes = boot_services.compare_boot_server(cluster, settings)
@@ -64,6 +69,15 @@ def main(argv: Sequence[str]) -> int:
     _report(warnings, changes, lines, as_json=options.json)
     devices.require_written()
     return failed
+
+
+def _renew_layer(root: Path, *, dry: bool) -> list[str]:
+    """Return a warning if the HA layer of root failover stays out of date; the other nodes' images do not wait for it."""
+    try:
+        names = failover.renew_layer(root, dry=dry)
+    except Error as problem:
+        return [f"/{LAYER}: not renewed: {problem}"]
+    return [f"/{LAYER}: out of date ({names}); run ssi-ksync --build"] if names and dry else []
 
 
 def _report(warnings: Sequence[str], changes: TftpChanges, lines: Sequence[str], *, as_json: bool) -> None:

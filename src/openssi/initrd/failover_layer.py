@@ -7,6 +7,7 @@ common to all clusters with the same packages; the second has what one cluster a
 from __future__ import annotations
 
 import re
+import stat
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
@@ -39,11 +40,38 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
     return pack_files(common) + pack_files(own | {f"/{name}": text.encode() for name, text in texts.items()})
 
 
+def renew_programs(root: Path, layer: Path, data: Path | None = None) -> tuple[list[str], bytes]:
+    """Return the paths of the programs and libraries that ``root`` has in another version than the file ``layer``, and the layer with those.
+
+    Its texts stay, and so do further programs that are gone. Nothing is renewed in the layer of another version of ``data``:
+    our scripts would not fit its texts.
+    """
+    platform, data, image = host_architecture(), data or root / DATA, layer.read_bytes()
+    archives = [
+        {f"/{entry.name}": entry.content for entry in segment.entries if stat.S_ISREG(entry.mode)}
+        for segment in codecs.read_segments(image, str(layer))
+    ]
+    if len(archives) != 2:
+        raise Error(f"{layer}: expected two archives", hint="ssi-failover update")
+    old_common, old_own = archives
+    if not _read_scripts(data).items() <= old_common.items():
+        return [], image
+    common = read_common_files(root, data, platform)
+    further = [name for name, content in old_own.items() if content.startswith(elf.MAGIC)]
+    own = old_own | read_with_libraries(root, [name for name in further if (root / name[1:]).is_file()], platform)
+    own = {name: content for name, content in own.items() if name not in common}
+    names = sorted(name for name, _ in (common | own).items() - (old_common | old_own).items())
+    return names, pack_files(common) + pack_files(own) if names else image
+
+
 def read_common_files(root: Path, data: Path, platform: Architecture) -> dict[str, bytes]:
     """Return by absolute path what every layer has: the files of ``root`` in ``data``/programs, their libraries, and ``data``/layer."""
+    return read_with_libraries(root, _list_programs(root, data / "programs"), platform) | _read_scripts(data)
+
+
+def _read_scripts(data: Path) -> dict[str, bytes]:
     top = data / "layer"
-    ours = {f"/{path.relative_to(top)}": path.read_bytes() for path in top.rglob("*") if path.is_file()}
-    return read_with_libraries(root, _list_programs(root, data / "programs"), platform) | ours
+    return {f"/{path.relative_to(top)}": path.read_bytes() for path in top.rglob("*") if path.is_file()}
 
 
 def pack_files(contents: Mapping[str, bytes]) -> bytes:

@@ -1,0 +1,23 @@
+"""renew-layer: let the HA layer follow an upgrade of its programs and libraries; dpkg calls this after each package."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from openssi.cluster import failover
+from openssi.commands import root_directory
+from openssi.commands.parsers import Parser, make_parser
+from openssi.core import run
+
+
+def _parser() -> Parser:
+    return make_parser("renew-layer", "Give the members of root failover the installed programs and libraries.")
+
+
+def main(argv: Sequence[str]) -> int:
+    """Make the boot images again if the layer was out of date."""
+    _parser().parse_args(argv)
+    if not (names := failover.renew_layer(root_directory())):
+        return 0
+    print(f"root failover: each member gets {names} when it restarts", flush=True)
+    return run.run_interactive(["/usr/lib/openssi/renew-initrds"], has_input=False)
