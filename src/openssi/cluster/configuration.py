@@ -161,6 +161,14 @@ class Cluster:
         """All node names by number. This reads a file for each node: for a single name use name_of()."""
         return {node.number: self.name_of(node.number) for node in self.nodes}
 
+    def require_root_failover(self, where: str) -> None:
+        """Raise an Error that begins with ``where`` if the answer to ssi-create's question about root failover was no."""
+        if not self.settings.root_failover:
+            raise Error(
+                f"{where}: root failover is not enabled in this cluster",
+                hint="run ssi-create --root-failover yes on the init node first",
+            )
+
     def with_node(self, node: Node, nodename: str) -> Cluster:
         """Return the cluster as it is once ``node`` is added, whose directory need not exist yet."""
         added = dataclasses.replace(self, nodes=tuple(sorted([*self.nodes, node], key=lambda other: other.number)))

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import stat
+from collections.abc import Iterator
 from pathlib import Path
 
 from openssi.cluster import fstab, power_control, services
 from openssi.cluster.changes import FileChange
+from openssi.cluster.derived_files import read_text_or_empty
 
 
 def forget_changes(root: Path, number: int) -> list[FileChange]:
@@ -21,6 +23,16 @@ def forget_changes(root: Path, number: int) -> list[FileChange]:
         if new != old:
             changes.append(FileChange(path, new, mode=stat.S_IMODE(place.stat().st_mode)))
     return changes
+
+
+def list_hardware_lines(root: Path, number: int) -> Iterator[str]:
+    """Yield file and number of each line for a disk or the board of node ``number``, but for the root and what moves with it."""
+    for path in (*fstab.TABLES, str(power_control.BOARDS)):
+        for index, line in enumerate(read_text_or_empty(root / path).splitlines(keepends=True), 1):
+            entries = fstab.parse_fstab(line) if path == "etc/fstab" else []
+            is_shared = any(entry.moves or entry.point == "/" for entry in entries)
+            if not is_shared and _text_without_node(path, line, number).split() != line.split():
+                yield f"/{path}: line {index}"
 
 
 def _text_without_node(path: str, text: str, number: int) -> str:

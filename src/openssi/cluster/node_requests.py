@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from openssi.cluster import blocks, clustertab, configuration, derived_files, failover_members
+from openssi.cluster import blocks, clustertab, configuration, derived_files, failover_members, failover_settings
 from openssi.cluster.answers import check_hostname
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -40,12 +40,8 @@ def check_request(cluster: Cluster, request: NodeRequest) -> Node:
         clustertab.check_boot_protocol(request.protocol)
     except ValueError as problem:
         raise Error(str(problem)) from None
-    if request.failover and not cluster.settings.root_failover:
-        raise Error(
-            f"node {number}: root failover is not enabled in this cluster",
-            hint="run ssi-create --root-failover yes on the init node first",
-        )
     if request.failover:
+        cluster.require_root_failover(f"node {number}")
         failover_members.require_root_copy(cluster.root, number)
     return Node(number, ip, mac, request.protocol, initnode=request.failover)
 
@@ -79,7 +75,9 @@ def check_changed_node(cluster: Cluster, node: Node, nodename: str | None) -> No
     if (old.ip, old.mac) != (node.ip, node.mac):
         raise Error(
             f"node {number}: is the init node; address and MAC must be those of its card: {old.ip}, {old.mac}",
-            hint="configure the card, then run ssi-create again, which reads both from it",
+            hint="ssi-failover move first"
+            if failover_settings.uses_failover(cluster.root)
+            else "configure the card, then run ssi-create again, which reads both from it",
         )
 
 

@@ -14,9 +14,11 @@ from openssi.cluster import (
     failover_settings,
     failover_update,
     localboot,
+    node_mentions,
     node_requests,
     nodes,
     obstacles,
+    root_disk_boot,
 )
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
@@ -98,6 +100,8 @@ def _change(cluster: Cluster, options: argparse.Namespace) -> int:
         _install_device(configuration.load_cluster(root), changed, options.device)
     for line in _list_device_warnings(root, node, changed, written=bool(device)):
         print_warning(line)
+    for line in _list_machine_warnings(cluster, node.number) if changed.mac != node.mac else ():
+        print_warning(line)
     for line in failover_members.list_next_steps(changed) if changed.initnode and not node.initnode else ():
         print(line)
     return 0
@@ -110,6 +114,14 @@ def _list_device_warnings(root: Path, node: Node, changed: Node, *, written: boo
         yield f"node {node.number}: if {node.bootdev} still exists, erase it: it has the engine and its key"
     if changed.ip != node.ip and changed.bootdev and not written:
         yield f"node {node.number}: {changed.bootdev} still has the address {node.ip}: let it boot from the network once"
+
+
+def _list_machine_warnings(cluster: Cluster, number: int) -> Iterator[str]:
+    """Yield a line for each setting of node ``number`` that may not fit a machine with another card."""
+    for place in node_mentions.list_hardware_lines(cluster.root, number):
+        yield f"{place}: was written for the former machine of node {number}: check it before another one starts"
+    if root_disk_boot.has_own_network(cluster.root, number) and number in cluster.root_capable:
+        yield f"node {number}: without root failover it needs the name of the new card in its /etc/network/interfaces"
 
 
 def _install_device(cluster: Cluster, node: Node, name: str) -> None:
@@ -136,11 +148,8 @@ def _changed_node(cluster: Cluster, node: Node, device: str | None, options: arg
     )
     if device == "none":
         changed = Node(changed.number, changed.ip, changed.mac, changed.protocol, initnode=changed.initnode)
-    if changed.initnode and not node.initnode and not cluster.settings.root_failover:
-        raise Error(
-            f"node {node.number}: root failover is not enabled in this cluster",
-            hint="ssi-create --root-failover yes on the init node first",
-        )
+    if changed.initnode and not node.initnode:
+        cluster.require_root_failover(f"node {node.number}")
     return changed
 
 
