@@ -70,7 +70,12 @@ expect() {
 export PATH=/usr/sbin:/usr/bin:/bin
 expect fence 1 try LABEL=root
 expect fence 1 try LABEL=other
+expect fence 1 try /dev/sda take # nobody has a key
+expect fence 2 try /dev/sdb keep
+expect fence 1 try /dev/sda take
+expect fence 1 try /dev/sda take
 expect fence 1 register
+expect fence 1 try /dev/sda keep
 expect fence 2 off node1 # the disk is not reserved yet
 expect fence 2 register
 expect fence 2 off node1
@@ -84,6 +89,10 @@ expect fence 1 reserve
 expect write 2
 expect fence 2 clear
 expect write 1
+mv /etc/failover.conf /conf # a member that has restarted without reserve-disk
+expect fence 2 register
+printf 'action=off\nnodename=node1\n' | expect fence 2
+mv /conf /etc/failover.conf
 fence 1 register
 fence 1 reserve
 fence 2 register
@@ -93,7 +102,12 @@ wait
 """
 _EXPECTED = """fence 1 try LABEL=root
 not fence 1 try LABEL=other
+not fence 1 try /dev/sda take
+fence 2 try /dev/sdb keep
+fence 1 try /dev/sda take
+not fence 1 try /dev/sda take
 fence 1 register
+not fence 1 try /dev/sda keep
 not fence 2 off node1
 fence 2 register
 not fence 2 off node1
@@ -107,6 +121,8 @@ not fence 1 reserve
 write 2
 fence 2 clear
 write 1
+fence 2 register
+not fence 2
 """
 
 

@@ -55,6 +55,7 @@ class EngineView:
     volumes: str
     voters: frozenset[int]
     nodes: frozenset[int]
+    reserved: bool = False  # the root's disk
 
 
 def parse_engine_view(text: str) -> EngineView:
@@ -65,7 +66,7 @@ def parse_engine_view(text: str) -> EngineView:
     fixed, volumes = values.get("fixed", ""), values.get("volumes", "")
     voters = _parse_numbers(values.get("corosync", "")) or frozenset(members)
     nodes = voters.union(members, _parse_numbers(values.get("pacemaker", "")))
-    return EngineView(members, online, fixed, "watchdog" not in values, volumes, voters, nodes)
+    return EngineView(members, online, fixed, "watchdog" not in values, volumes, voters, nodes, "reserved" in values)
 
 
 def _parse_numbers(text: str) -> frozenset[int]:

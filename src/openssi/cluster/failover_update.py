@@ -78,6 +78,12 @@ def plan_failover_update(
             f"/{failover_settings.SETTINGS}: key 'copies': root failover was off, so the other copy is old",
             hint="wipe it, and name each again: ssi-failover on --copy",
         )
+    # No later engine could end the reservation, or give a key to a member that has lost its own.
+    if running and running.reserved and not settings.reserve_disk:
+        raise Error(
+            f"/{failover_settings.SETTINGS}: key 'reserve-disk': expected true while the engine has the disk reserved",
+            hint=failover_settings.OFF_HINT,
+        )
     reason = (
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )

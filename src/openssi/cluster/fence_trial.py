@@ -70,6 +70,30 @@ def try_fence(
     say(f"node {number}: was reset by its {fence}")
 
 
+def try_reservations(cluster: Cluster, number: int, *, dry: bool = False) -> str:
+    """Let the init node take a key on the root's disk from node ``number``, as the engine would; return a line to print.
+
+    The disk is not reserved for this, so all can write meanwhile. Error if it does not do that, or the engine runs.
+    """
+    server = cluster.init_node.number
+    if number == server or number not in cluster.root_capable:
+        raise Error(
+            f"node {number}: expected a node that can serve the root, and does not", hint="ssi-chnode NODE --failover"
+        )
+    _require_no_engine(cluster)
+    device = "UUID=" + remote_commands.ask_node(server, ["findmnt", "--noheadings", "--output", "UUID", "/"])[-1]
+    if dry:
+        return f"would let node {server} take a key on the root's disk from node {number}"
+    hint = "apt install sg3-utils; a disk without persistent reservations needs another fence: see README.hardmounts"
+    remote_commands.ask_node(number, [failover.RESERVER, "try", device], hint=hint)
+    try:
+        remote_commands.ask_node(number, [failover.RESERVER, "try", device, "keep"], hint=hint)
+        remote_commands.ask_node(server, [failover.RESERVER, "try", device, "take"], hint=hint)
+    finally:  # it gives back a key that is left
+        remote_commands.ask_node(number, [failover.RESERVER, "try", device], hint=hint)
+    return f"node {number}: node {server} has taken its key on the root's disk: ssi-failover on --reserve-disk"
+
+
 def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None], *, dry: bool = False) -> str:
     """Let the engine on this node fence node ``number`` as if that had failed; return how long it took, to print.
 
@@ -174,10 +198,14 @@ def _require_other_node(cluster: Cluster, number: int) -> None:
         raise Error(f"node {number}: cannot watch its own reset", hint=f"type this on node {cluster.init_node.number}")
 
 
-def _require_spare_node(cluster: Cluster, number: int) -> str:
-    """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
+def _require_no_engine(cluster: Cluster) -> None:
     if engine_members.query_engine_view(cluster.init_node.number):
         raise Error("the engine runs until the whole cluster restarts", hint="ssi-shutdown -r")
+
+
+def _require_spare_node(cluster: Cluster, number: int) -> str:
+    """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
+    _require_no_engine(cluster)
     _require_other_node(cluster, number)
     if (boot := _read_boot(cluster, number)) is None:
         raise Error(f"node {number}: not up", hint="cluster -v")

@@ -118,7 +118,7 @@ def _check_disk(
             if len(set(disks)) > 1:
                 raise Error(
                     f"/etc/fstab: {entry.point}: on another disk than the root: reserve-disk would not keep a lost node from it",
-                    hint="move it to the root's disk, or set reserve-disk = false",
+                    hint="move it to the root's disk, or use another fence",
                 )
 
 

@@ -63,6 +63,11 @@ def _parser() -> Parser:
         "and DRBD keeps them equal; later once: another disk",
     )
     parser.add_argument(
+        "--reserve-disk",
+        action="store_true",
+        help="with on: the shared disk refuses what a lost node writes; with test, before on: try that instead of a reset",
+    )
+    parser.add_argument(
         "--i-have-switched-it-off",
         metavar="NODE",
         dest="switched_off",
@@ -96,6 +101,8 @@ def _parse_options(argv: Sequence[str]) -> argparse.Namespace:
         parser.error(f"{options.action}: expected a node")
     if (options.witness or options.witness_host or options.copy) and options.action != "on":
         parser.error("--witness, --witness-host, --copy: expected the action on")
+    if options.reserve_disk and (options.copy or options.action not in ("on", "test")):
+        parser.error("--reserve-disk: expected the action test, or on without --copy")
     return options
 
 
@@ -141,6 +148,8 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
         case "update":
             _carry_out(cluster, settings, options)
             return 0
+        case "test" if options.reserve_disk:
+            raise Error("--reserve-disk: root failover is on already", hint="without it, test tries the engine's fence")
         case "test":
             node = cluster.find(options.node)
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
@@ -153,7 +162,9 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
 
 
 def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
-    if options.action == "test":
+    if options.reserve_disk:
+        print(fence_trial.try_reservations(cluster, cluster.find(options.node).number, dry=options.dry_run))
+    elif options.action == "test":
         fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
     elif options.action in ("move", "update", *_OF_A_NODE):
         raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
@@ -216,13 +227,17 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
 
 
 def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
-    if present is None and not cluster.settings.root_failover:
-        raise Error("root failover is not enabled in this cluster", hint="ssi-create --root-failover yes first")
+    if present is None:
+        cluster.require_root_failover("on")
     settings = present or FailoverSettings(failover.find_root_device())
     if options.witness:
         settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))
     if options.witness_host:
         settings = replace(settings, witness_host=parse_ipv4(options.witness_host))
+    if options.reserve_disk:
+        if settings.copies:
+            raise Error("--reserve-disk: expected a shared disk, but each node has a copy", hint="see README.drbd")
+        settings = replace(settings, reserve_disk=True)
     if options.copy:
         settings = root_copies.find_copies(cluster, settings, options.copy)
     try:

@@ -24,8 +24,9 @@ from openssi.cluster import (
 )
 from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import Copy
-from openssi.commands import record_transitions, refresh
+from openssi.commands import record_transitions, refresh, renew_layer
 from openssi.core import files, run
+from openssi.initrd import failover_layer
 
 
 def test_a_separate_boot_filesystem_is_refused(
@@ -189,3 +190,62 @@ def test_the_boot_device_of_a_node_that_comes_up_waits_for_a_change_of_the_membe
     monkeypatch.setattr(localboot, "refresh_boot_device", lambda *_: holders.append(lock.read_text()))
     record_transitions.renew_boot_devices(failover_tree, [2])
     assert holders == [f"{files.describe_holder()}\n"]
+
+
+def test_the_engine_keeps_a_disk_that_it_has_reserved(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(failover, "list_programs", lambda *_: [])
+    assert call("ssi-failover on --reserve-disk", monkeypatch) == 0
+    assert engine.asked("fence_disk try") == [1, 2] and "ssi-shutdown -r" in capsys.readouterr().out
+    engine.start("node1 node2 node3")
+    (engine.root / failover_settings.SETTINGS).write_text(SETTINGS.text)
+    assert call("ssi-failover update", monkeypatch) == 1
+    assert "while the engine has the disk reserved" in capsys.readouterr().err and not engine.asked("boot device")
+
+
+@pytest.mark.parametrize(("failing", "status"), [("nothing", 0), ("take", 1)])
+def test_a_key_is_taken_from_a_node_before_root_failover_is_on_and_none_is_left(
+    failing: str, status: int, engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def answer(number: int, argv: list[str], **_: str) -> list[str]:
+        return engine.answer(number, argv) + ["1"] * (argv[0] == "findmnt")
+
+    monkeypatch.setattr(remote_commands, "ask_node", answer)
+    assert call("ssi-failover test 2 --reserve-disk", monkeypatch) == 1
+    failover.remove_configuration(engine.root)
+    assert call("ssi-failover test 2 --reserve-disk", monkeypatch) == 1
+    engine.view, engine.failing = "", failing
+    assert [call(f"ssi-failover test {number} --reserve-disk", monkeypatch) for number in (1, 3)] == [1, 1]
+    assert call("ssi-failover test 2 --reserve-disk --dry-run", monkeypatch) == 0
+    assert not engine.asked("fence_disk")
+    assert call("ssi-failover test 2 --reserve-disk", monkeypatch) == status
+    assert engine.asked("fence_disk") == ([2, 2, 2] if status else [2, 2, 1, 2])
+
+
+def test_the_lines_for_the_former_machine_of_a_node_are_named(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    lines = ["/ ext4 x-ssi.node=2", "/home ext4 chard,x-ssi.node=1:2", "/a ext4 x-ssi.node=1", "/b ext4 x-ssi.node=2"]
+    (engine.root / "etc/fstab").write_text("".join(f"/dev/sdb1 {line}\n" for line in lines))
+    (engine.root / "etc/crypttab").write_text("swap /dev/sdb2 /dev/urandom swap,x-ssi.node=2\n")
+    files.write_file(engine.root / "cluster/etc/failover-power", "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
+    assert call("ssi-chnode 2 --mac 52:54:00:00:00:22", monkeypatch) == 0
+    places = re.findall(r"warning: (\S+: line \d)", capsys.readouterr().err)
+    assert places == ["/etc/fstab: line 4", "/etc/crypttab: line 1", "/cluster/etc/failover-power: line 1"]
+    assert call("ssi-chnode 1 --mac 52:54:00:00:00:11", monkeypatch) == 1
+    assert "ssi-failover move first" in capsys.readouterr().err
+
+
+def test_a_newer_library_is_named_and_reaches_the_images_without_a_change_of_settings(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def renew(_: Path, layer: Path) -> tuple[list[str], bytes]:
+        return ([] if layer.read_bytes() == b"new" else ["/lib/libssl.so.3"]), b"new"
+
+    monkeypatch.setattr(failover_layer, "renew_programs", renew)
+    monkeypatch.setattr(run, "run_interactive", make_images := Mock(return_value=0))
+    call("ssi-ksync --check", monkeypatch)
+    assert "failover.img: out of date (/lib/libssl.so.3)" in capsys.readouterr().out
+    assert [renew_layer.main([]), renew_layer.main([]), make_images.call_count] == [0, 0, 1]
+    assert not engine.orders
