@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from openssi_build.project import Project
 from support.outside_client import CVIP, PEER, PEER_PORT
 from support.tools import needs
 from support.tour import Tour, empty
+from support.waiting import eventually
 
 HOME = "5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"
 COMPILER = ("gcc", "libc6-dev", "make")
@@ -39,6 +41,30 @@ class Members(Tour, InstalledMembers):
             self.give_boot_device(number, reaches)
         self.ok(f"mkfs.ext4 -q -U {HOME} {home}")
         self.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
+
+    def reboot(self, number: int) -> None:
+        """Type reboot on node ``number``, and start it from its own disk."""
+        self.lab.machines[number].send("reboot\n")
+        self.lab.machines[number].wait_end(BOOT_S)
+        self.switch_on(number, "own")
+        self.lab.machines[number].wait(PROMPT, BOOT_S)
+
+    def start_alone(self, number: int) -> None:
+        """Switch machine ``number`` on, and add ssi.alone in its boot menu."""
+        self.switch_on(number, "own")
+        machine = self.lab.machines[number]
+
+        def shows_menu() -> bool:
+            machine.send("\x10")  # up; any key stops the countdown
+            return "OpenSSI node" in machine.text
+
+        eventually(shows_menu, f"the boot menu of {machine.name}", patience=BOOT_S, every=0.3)
+        machine.send("e")
+        machine.wait("Minimum Emacs", BOOT_S)
+        for key in "\x0e\x0e\x05 ssi.alone\x18":  # two lines down, to the end of that; boot
+            machine.send(key)
+            time.sleep(0.5)
+        machine.wait(PROMPT, BOOT_S)
 
     def move_root(self, number: int) -> None:
         """Let node ``number`` serve the root."""
@@ -136,7 +162,7 @@ class Members(Tour, InstalledMembers):
 def make_debian_disk(project: Project, directory: Path) -> Path:
     """Return a disk with Debian, on which all that the tests need can be installed; the log goes into ``directory``."""
     packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
-    packages += ["openssi-witness", "corosync-qdevice", "open-iscsi", "tgt"]
+    packages += ["openssi-witness", "corosync-qdevice", "open-iscsi", "tgt", "sg3-utils"]
     return disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
 
 

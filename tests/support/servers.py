@@ -23,7 +23,7 @@ def listening(command: Callable[[int], Argv], ready: str, log: Path) -> Iterator
     A port that was free may be taken before the server has it: then the server ends, and another port is tried.
     """
     for _ in range(_TRIES):
-        port = _free_port()
+        port = free_port()
         process = run.start_program(command(port), log_to=log)
         try:
             if eventually(partial(_state, process, ready, log), f"a server on port {port}", log=log) == "listens":
@@ -41,6 +41,7 @@ def _state(process: Process, ready: str, log: Path) -> str:
     return "ended" if ended else ""
 
 
-def _free_port() -> int:
+def free_port() -> int:
+    """Return a TCP port of the loopback interface that is free just now."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return int(listener.getsockname()[1])

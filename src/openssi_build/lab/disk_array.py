@@ -17,17 +17,18 @@ _DRIVERS = ("target_core_iblock", "iscsi_target_mod", "iscsi_tcp", "crc32c_gener
 _NUMBER = 9  # of the machine
 ADDRESS = f"10.10.0.{_NUMBER}"
 _NAME = "iqn.2001-01.test"
+TARGET = f"{_NAME}:disk"
 # as in README.hardmounts
 _LOGIN = f"""
 case $ssi_node in
-1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {_NAME}:disk -g 1 -a {ADDRESS}; do sleep 5; done ;;
+1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {TARGET} -g 1 -a {ADDRESS}; do sleep 5; done ;;
 esac
 """
 _HOOK = f"""
 until [ -b /dev/vda ]; do sleep 1; done
 mkdir -p /var/target/pr
 mount -t configfs configfs /sys/kernel/config
-disk=/sys/kernel/config/target/core/iblock_0/disk group=/sys/kernel/config/target/iscsi/{_NAME}:disk/tpgt_1
+disk=/sys/kernel/config/target/core/iblock_0/disk group=/sys/kernel/config/target/iscsi/{TARGET}/tpgt_1
 mkdir -p $disk $group/lun/lun_0 $group/np/0.0.0.0:3260
 echo udev_path=/dev/vda >$disk/control
 echo 1 >$disk/enable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from openssi.core import run
@@ -26,10 +26,13 @@ def make_disks(directory: Path, debian: Path) -> None:
 class InstalledMembers(Walk):
     """Three machines with a watchdog and a disk of their own each; machines 1 and 2 reach the disk with the root, and one for /home.
 
-    If ``mirrored``, machine 2 has two other disks instead.
+    If ``mirrored``, machine 2 has two other disks instead. With ``array``, an iscsi:// URL, the root's disk is a SCSI disk from there.
+    ``macs`` has the hardware addresses of machines that were replaced.
     """
 
     mirrored: bool = False
+    array: str = ""
+    macs: dict[int, str] = field(default_factory=dict)
 
     def disk(self, number: int, name: str) -> Path:
         """Return the image of the disk that machine ``number`` has as shared (for the root) or home."""
@@ -39,16 +42,21 @@ class InstalledMembers(Walk):
         """Return the qemu command of a machine that starts from ``first``: card, own (its own disk) or shared (the root's disk)."""
         at = {device: ",bootindex=1" if device == first else "" for device in ("card", "own", "shared")}
         own = self.lab.directory / f"node{number}.img"
+        mac = self.macs.get(number, machines.machine_mac(number))
         argv = [
             *qemu_command(f"node{number}", memory_mib=1024),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-drive", f"if=none,id=own,format=raw,file={own},cache=unsafe",
             "-device", "ich9-ahci,id=sata", "-device", f"ide-hd,drive=own,bus=sata.0{at['own']}",
             "-netdev", f"vde,id=inside,sock={self.lab.switch}",
-            "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={machines.machine_mac(number)}"
+            "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={mac}"
             f"{at['card'] or ',romfile='}",
         ]  # fmt: skip
-        if number != 3:
+        if self.array:
+            initiator = f"file.initiator-name=iqn.2001-01.test:node{number}"
+            argv += ["-drive", f"if=none,id=shared,format=raw,file={self.array},{initiator}"]
+            argv += ["-device", "virtio-scsi-pci,addr=0xf", "-device", f"scsi-block,drive=shared{at['shared']}"]
+        elif number != 3:
             for name in ("shared", "home"):
                 file = self.disk(number, name)
                 argv += ["-drive", f"if=none,id={name},format=raw,file={file},cache=unsafe,file.locking=off"]
@@ -63,15 +71,15 @@ class InstalledMembers(Walk):
         """Start machine ``number`` from ``first``."""
         self.lab.start(number, self.command(number, first))
 
-    def install_first_node(self) -> None:
-        """Follow the guide on machine 1, and install openssi-failover, too."""
+    def install_first_node(self, *, failover: bool = False) -> None:
+        """Follow the guide on machine 1, with this answer to root ``failover``, and install openssi-failover, too."""
         self.switch_on(1, "shared")
         self.one.wait(PROMPT, BOOT_S)
         self.give_address()
         self.name_the_repository()
         self.pin_the_repository()
         self.upgrade()
-        self.install()
+        self.install(failover=failover)
         self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
         self.restart()
 
@@ -83,11 +91,11 @@ class InstalledMembers(Walk):
         self.add(number, failover=failover)
         self.lab.machines[number].wait(PROMPT, BOOT_S)
 
-    def give_boot_device(self, number: int, options: str) -> None:
+    def give_boot_device(self, number: int, options: str, on: int = 1) -> None:
         """Make the first partition of the node's own disk its boot device, with further ``options`` of ssi-chnode."""
-        self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda")
-        self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1")
-        self.ok(f"ssi-chnode {number} {options} --device /dev/sda1")
+        self.ok(f"printf ',400M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/sda", on=on)
+        self.ok(f"onnode {number} mkfs.ext4 -q /dev/sda1", on=on)
+        self.ok(f"ssi-chnode {number} {options} --device /dev/sda1", on=on)
 
     def prepare_pair(self) -> None:
         """Add node 2; it and the first one are to serve the root, and get a boot device each."""

@@ -27,7 +27,7 @@ _CREATE = (
     (r"Network boot protocol.*: ?", "PXE"),
     (r"virtual IP address.*: ?", "{cvip}"),
     (r"Name of the cluster.*: ?", CLUSTER),
-    (r"other nodes reach too\?.*\] ?", "no"),
+    (r"other nodes reach too\?.*\] ?", "{failover}"),
     (r"with these answers\?.*\] ?", "yes"),
 )
 
@@ -120,9 +120,10 @@ class Walk:
             self.ok(f"{line} 2>&1 | cat")
         self.dialogue(upgrade, [(r"DOWNGRADED:\s+libproc2-0 procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S)
 
-    def install(self, cvip: str = "") -> None:
+    def install(self, cvip: str = "", *, failover: bool = False) -> None:
         """Step 2.6: the package asks its questions and makes the first node."""
-        questions = [(r"\[Y/n\] ", "y"), *((question, answer.format(cvip=cvip)) for question, answer in _CREATE)]
+        words = {"cvip": cvip, "failover": "yes" if failover else "no"}
+        questions = [(r"\[Y/n\] ", "y"), *((question, answer.format(**words)) for question, answer in _CREATE)]
         ready = rf"This machine is node 1 of {CLUSTER}\. Reboot it[\s\S]*?{PROMPT}"
         self.dialogue(self.steps["step-2-6"][0], questions, ready, BOOT_S)
 

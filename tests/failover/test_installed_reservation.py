@@ -1,0 +1,129 @@
+"""Two installed nodes alone, on a disk that keeps a lost one out, typed as README.hardmounts says."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from support import package_chroot
+from support.installed_members import Members, open_lab
+from support.servers import free_port
+
+from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings
+from openssi_build.lab import disk_array, machines, small_members
+from openssi_build.lab.installed_members import PAIR
+from openssi_build.lab.walk import BOOT_S, PROMPT
+from openssi_build.project import Project
+from openssi_build.upstream import chroot
+
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
+
+READ_KEYS = 'sg_persist --no-inquiry --in --read-keys "$(findmnt --noheadings --output SOURCE /)"'
+
+
+@pytest.fixture(scope="module")
+def members(
+    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Members]:
+    """Machines 1 and 2 reach the disk with Debian, at first without reservations."""
+    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("reserved")) as members:
+        yield members
+
+
+@pytest.fixture(scope="module")
+def array(project: Project, members: Members) -> Iterator[str]:
+    """The URL at which a further machine serves that disk to qemu."""
+    directory, port = members.lab.directory / "small", free_port()
+    settings = FailoverSettings(f"UUID={small_members.DISK}", (3,))
+    with machines.Lab(directory, directory) as lab:
+        with chroot.Chroot(package_chroot.machine_base(project.root, project.cache)) as debian:
+            small_members.make_root(project, debian.path, directory)
+            drivers = disk_array.prepare_login(directory / "root")
+            disks = {1: members.disk(1, "shared")}
+            small = small_members.make_members(project, debian.path, settings, lab, disks, drivers)
+        netdev = f"user,net={machines.NETWORK}.0/24,hostfwd=tcp:127.0.0.1:{port}-{disk_array.ADDRESS}:3260"
+        with disk_array.run_disk_array(replace(small, netdev=netdev)):
+            yield f"iscsi://127.0.0.1:{port}/{disk_array.TARGET}/0"
+
+
+def start_from_the_disk(members: Members) -> None:
+    members.switch_on(1, "shared")
+    members.one.wait(PROMPT, BOOT_S)
+    members.switch_on(2, "own")
+    members.lab.machines[2].wait(PROMPT, BOOT_S)
+    members.until("cluster -v", r"^1: UP .* init[\s\S]*^2: UP", BOOT_S)
+
+
+def test_two_nodes_are_installed_with_the_answer_yes(members: Members) -> None:
+    members.install_first_node(failover=True)
+    members.ok("apt-get install --yes sg3-utils")
+    members.add_machine(2, failover=True)
+    members.give_boot_device(1, "")
+    members.give_boot_device(2, "--failover")
+    members.reached.add("nodes")
+
+
+def test_a_disk_without_reservations_is_refused(members: Members) -> None:
+    members.needs("nodes")
+    for order in ("test 2", "on"):
+        members.ok(f"ssi-failover {order} --reserve-disk 2>&1 | grep 'error: .*persistent reservations'")
+    members.ok("ssi-failover | grep 'is off'")
+    members.shut_down("ssi-shutdown -h -t 1500", on=1)
+    members.reached.add("off")
+
+
+def test_the_disk_is_tried_and_root_failover_switched_on(members: Members, array: str) -> None:
+    members.needs("off")
+    members.array = array
+    start_from_the_disk(members)
+    members.ok("ssi-failover test 2 --reserve-disk | grep 'node 1 has taken its key'", on=2)
+    members.ok(f"{READ_KEYS} | grep 'NO registered'")
+    members.switch_failover_on(" --reserve-disk", PAIR)
+    members.until("ssi-status --check", r"^all is well", BOOT_S)
+    members.reached.add("on")
+
+
+def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> None:
+    members.needs("on")
+    # The trigger of any package with files in /usr; dpkg succeeds even if the update fails.
+    install = "dpkg-trigger --no-await /usr && dpkg --triggers-only --pending"
+    other = 3 - members.server(PAIR)
+    assert "each member gets" not in members.ok(install, on=other)
+    library = "$(realpath /usr/lib/*/libknet.so.1)"
+    members.ok(f"(cat {library}; echo) >/srv/new && mv /srv/new {library}")
+    members.ok("ssi-ksync --check 2>&1 | grep 'out of date (.*/libknet.so.1)'")
+    report = members.ok(install, on=other)
+    assert "libknet.so.1 when it restarts" in report and "not all members" not in report
+    members.ok(f"ssi-failover test {other}", on=3 - other)
+    members.lab.machines[other].wait_end(BOOT_S)
+    members.switch_on(other, "own")
+    members.lab.machines[other].wait(PROMPT, BOOT_S)
+    assert members.server(PAIR) == 3 - other
+    members.ok(f"{IN_LAYER} sh -c 'cat /usr/lib/*/libknet.so.1' | cmp - {library}", on=other)
+
+
+def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(members: Members) -> None:
+    members.needs("on")
+    lost = members.server(PAIR)
+    left = 3 - lost
+    members.ok("echo written >/srv/file && sync /srv/file /srv", on=lost)
+    members.lab.machines[lost].kill()
+    assert members.server([left]) == left
+    members.lab.machines[left].kill()
+    members.start_alone(left)
+    members.ok("grep written /srv/file && touch /srv/file && sync /srv/file", on=left)
+    members.switch_on(lost, "own")
+    members.lab.machines[lost].wait(PROMPT, BOOT_S)
+    assert members.server(PAIR) == left
+
+
+def test_the_disk_is_free_when_root_failover_is_off(members: Members) -> None:
+    members.needs("on")
+    members.ok("ssi-failover move 1")
+    assert members.server(PAIR) == 1
+    members.ok("ssi-failover off")
+    members.shut_down("ssi-shutdown -r -t 1500", on=1)
+    start_from_the_disk(members)
+    members.ok(f"touch /srv/file && sync /srv/file && {READ_KEYS} | grep 'NO registered'")
