@@ -119,6 +119,21 @@ def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(mem
     assert members.server(PAIR) == left
 
 
+def test_new_times_reach_the_members_only_when_all_restart(members: Members) -> None:
+    members.needs("on")
+    other = 3 - members.server(PAIR)
+    tokens = f"onall {IN_LAYER} corosync-cmapctl -g totem.token | grep -c"
+    members.ok("sed -i 's/^token-ms = 10000/token-ms = 11000/' /cluster/etc/failover.toml && ssi-failover update")
+    members.ok("ssi-ksync --build")
+    members.reboot(other)
+    members.server(PAIR)
+    members.ok(f"{tokens} 10000 | grep 2 && ssi-status --check | grep 'has new settings'")
+    members.shut_down("ssi-shutdown -r -t 1500", on=other)
+    members.start_members(PAIR)
+    members.ok(f"{tokens} 11000 | grep 2")
+    members.until("ssi-status --check", r"^all is well", BOOT_S)
+
+
 def test_the_disk_is_free_when_root_failover_is_off(members: Members) -> None:
     members.needs("on")
     members.ok("ssi-failover move 1")

@@ -224,13 +224,23 @@ def write_configuration(
     changes = [
         *_image_changes(cluster.root, drivers),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
-        FileChange(failover_settings.SETTINGS, keep_comments(cluster.root / failover_settings.SETTINGS, settings.text)),
+        _settings_change(cluster.root, settings),
         FileChange(fstab.MOVED_LIST, moved_filesystems.format_list(moved)),
         FileChange(_CHRONY.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)),
         FileChange(_CHRONY.format("node"), chrony_node_text(cluster.service_address)),
         FileChange(str(failover_settings.KEY), pack_secrets(cluster.root), mode=0o600),
     ]
     apply_changes(cluster.root, changes, Journal(cluster.root), say)
+
+
+def defer_configuration(root: Path, settings: FailoverSettings, say: Callable[[str], None]) -> None:
+    """Write the settings alone, and note that write_configuration() is due; the caller holds the lock."""
+    files.write_file(root / failover_settings.DEFERRED, "")
+    apply_changes(root, [_settings_change(root, settings)], Journal(root), say)
+
+
+def _settings_change(root: Path, settings: FailoverSettings) -> FileChange:
+    return FileChange(failover_settings.SETTINGS, keep_comments(root / failover_settings.SETTINGS, settings.text))
 
 
 def is_layer_current(cluster: Cluster, settings: FailoverSettings) -> bool:
@@ -319,7 +329,7 @@ def finish_removal(root: Path) -> None:
 
 def remove_configuration(root: Path) -> None:
     """Remove what write_configuration() and make_images() have made for the next boot; for the rest see finish_removal()."""
-    for name in (failover_settings.SETTINGS, failover_settings.LOCK):
+    for name in (failover_settings.SETTINGS, failover_settings.LOCK, failover_settings.DEFERRED):
         (root / name).unlink(missing_ok=True)
     shutil.rmtree(root / CONFIGURATION, ignore_errors=True)
     for path in (root / LAYER, root / failover_settings.KEY, *(root / "boot").glob(f"*@{failover_settings.VARIANT}")):

@@ -24,7 +24,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
     ``thorough`` adds what is slow: the members' image, and the disks of the nodes that would take over.
     """
     settings = failover_settings.read_failover_settings(cluster.root)
-    if thorough and settings and not failover.is_layer_current(cluster, settings):
+    deferred = (cluster.root / failover_settings.DEFERRED).exists()
+    if thorough and settings and not deferred and not failover.is_layer_current(cluster, settings):
         yield "the members' boot image has older programs than this system", "ssi-failover update"
     if settings and root_disk_boot.is_grub_in_place(cluster.root):
         yield root_disk_boot.STILL_STARTS, "ssi-failover update"

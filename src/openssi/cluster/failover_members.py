@@ -65,10 +65,12 @@ def require_no_pending_end(root: Path) -> None:
 
 
 def awaits_other_settings(root: Path, number: int, timeout: float = run.PATIENCE_S) -> bool:
-    """Return True if members boot with settings, or a list of members, that the engine on node ``number`` does not have.
+    """Return True if settings wait for a restart, or members boot with others than the engine on node ``number`` has.
 
-    A member that restarts alone mixes them with those that it gets from the others. Error after ``timeout`` seconds.
+    Error after ``timeout`` seconds.
     """
+    if (root / failover_settings.DEFERRED).exists():
+        return True
     target = read_next_view(root)
     if target is None:
         return False

@@ -26,6 +26,7 @@ VARIANT = "failover"  # the members' boot image of each kernel: VERSION@failover
 # Not in that image, which everybody can fetch from the boot server: on the members' own boot devices alone.
 KEY = Path("cluster/etc/openssi-initrd.img-failover-key")
 LAYER = Path("var/lib/openssi/failover.img")  # the HA layer in that image
+DEFERRED = LAYER.with_suffix(".deferred")  # exists while settings wait for ssi-shutdown -r, which puts them into LAYER
 MEMBERS = "etc/failover.members"  # in the layer: number, address, and 1 if it may serve the root
 LAYER_SETTINGS, CIB = "etc/failover.conf", "etc/failover.cib"  # there, too
 SERVED_HERE = "run/ssi/root/served-here"  # by the HA layer

@@ -25,7 +25,7 @@ from openssi.cluster import (
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
 from openssi.cluster.engine_members import EngineView
-from openssi.cluster.failover_settings import LAYER_SETTINGS, MEMBERS, FailoverSettings
+from openssi.cluster.failover_settings import DEFERRED, LAYER_SETTINGS, MEMBERS, FailoverSettings
 from openssi.cluster.fstab import FstabEntry
 from openssi.core import files
 from openssi.core.errors import Error
@@ -52,8 +52,10 @@ class FailoverUpdate:
     @property
     def line(self) -> str:
         """The line for --dry-run."""
-        names = _join(node.number for node in self.members)
-        return f"! node {names}: boot image with the HA layer and {' '.join(self.drivers)}, onto their boot devices"
+        names, when = _join(node.number for node in self.members), " by ssi-shutdown -r" if self.restart_reason else ""
+        return (
+            f"! node {names}: boot image with the HA layer and {' '.join(self.drivers)}, onto their boot devices{when}"
+        )
 
 
 def plan_failover_update(
@@ -162,7 +164,41 @@ def _list_rights(nodes: Iterable[Node], settings: FailoverSettings) -> Iterator[
 
 
 def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
-    """Write what the members boot from, reconfigure the running engine, and say which nodes must restart."""
+    """Write what the members boot from, reconfigure the running engine, and say which nodes must restart.
+
+    What the engine cannot follow waits for apply_deferred_update(). A member that restarted alone would otherwise run beside the others
+    with other times, witnesses or fences, and two could serve the root.
+    """
+    cluster, names = update.cluster, _join(node.number for node in update.members)
+    if update.running and update.restart_reason:
+        with configuration.lock_cluster(cluster.root):
+            failover.defer_configuration(cluster.root, update.settings, say)
+        _dismiss_former_members(update, None, say, warn)
+        say(f"node {names} keep their settings, boards and disks ({update.restart_reason}) until ssi-shutdown -r")
+        return
+    _write_boot_devices(update, say, warn)
+    if update.running:
+        absent = _reconfigure_engine(cluster, update.settings)
+        say(f"node {names} take part in root failover; each gets new programs when it restarts")
+        for number in absent:
+            say(f"node {number} is missing until it has started from its boot device: onnode {number} reboot")
+    else:
+        say(f"node {names} take part in root failover from their next boot on: restart all together, ssi-shutdown -r")
+
+
+def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool) -> None:
+    """Write the settings that have waited, if any, onto the members' boot devices; the caller then restarts the whole cluster."""
+    if not (root / DEFERRED).exists():
+        return
+    with failover_settings.lock_members(root, dry=dry):
+        if settings := failover_settings.read_failover_settings(root):
+            update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
+            say(update.line if dry else "root failover gets its new settings")
+            if not dry:
+                _write_boot_devices(update, say, warn)
+
+
+def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
     cluster, root = update.cluster, update.cluster.root
     if not update.running:
         root_copies.require_metadata(cluster, update.settings.copies)
@@ -183,17 +219,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     _dismiss_former_members(update, written, say, warn)
     root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)
-    names = _join(node.number for node in update.members)
-    if update.running and not update.restart_reason:
-        absent = _reconfigure_engine(cluster, update.settings)
-        say(f"node {names} take part in root failover; each gets new programs when it restarts")
-        for number in absent:
-            say(f"node {number} is missing until it has started from its boot device: onnode {number} reboot")
-    else:
-        why = f" ({update.restart_reason})" if update.running else ""
-        say(
-            f"node {names} take part in root failover from their next boot on{why}: restart all together, ssi-shutdown -r"
-        )
+    (root / DEFERRED).unlink(missing_ok=True)
 
 
 def _dismiss_former_members(update: FailoverUpdate, written: EngineView | None, say: Say, warn: Say) -> None:

@@ -17,6 +17,7 @@ from openssi.cluster import (
     failover_engine,
     failover_members,
     failover_settings,
+    failover_update,
     localboot,
     membership,
     node_sets,
@@ -107,6 +108,8 @@ def main(argv: Sequence[str]) -> int:
     verb = "poweroff" if options.halt else "reboot"
     if first in targets and [first] not in steps:
         print(f"node {first} stays up: it has the root of the nodes that do")
+    if has_engine and options.reboot:
+        _bring_new_settings(root, options)
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
         return 0
@@ -129,6 +132,17 @@ def main(argv: Sequence[str]) -> int:
     if options.halt and [first] not in steps:
         _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
     return 0
+
+
+def _bring_new_settings(root: Path, options: argparse.Namespace) -> None:
+    """Give the members of root failover the settings that have waited for this restart; with --force a failure is a warning."""
+    try:
+        failover_update.apply_deferred_update(root, print, print_warning, dry=options.dry_run)
+    except Error as problem:
+        message = f"new settings of root failover: {problem.message}"
+        if not options.force:
+            raise Error(message, hint=f"{problem.hint or 'mend it'}; --force goes on") from None
+        print_warning(message)
 
 
 def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:

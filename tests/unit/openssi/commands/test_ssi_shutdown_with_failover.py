@@ -11,6 +11,7 @@ from openssi.cluster import (
     failover_checks,
     failover_engine,
     failover_settings,
+    failover_update,
     fstab,
     localboot,
     membership,
@@ -23,6 +24,7 @@ from openssi.cluster.membership import DOWN, Member
 from openssi.cluster.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
 from openssi.core import files, run
+from openssi.core.errors import Error
 from openssi.initrd import cpio
 
 
@@ -68,6 +70,24 @@ def test_root_failover_does_not_begin_while_the_root_s_disk_can_start_a_machine(
     assert "can still start a machine" in capsys.readouterr().err
     problems = failover_checks.list_failover_problems(configuration.load_cluster(machines.root), thorough=False)
     assert (root_disk_boot.STILL_STARTS, "ssi-failover update") in problems
+
+
+@pytest.mark.parametrize(
+    ("words", "events"),
+    [("-r", "write"), ("-r --force", "write, reboot 2"), ("-h", "poweroff 2, poweroff 3"), ("-r -n 4", "reboot 4")],
+)
+def test_new_settings_are_written_before_all_nodes_restart_which_a_failure_stops(
+    words: str, events: str, machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write(*_: object, **__: object) -> None:
+        machines.events.append("write")
+        raise Error("node 2: the boot device is not up to date")
+
+    machines.use_failover()
+    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(failover_update, "apply_deferred_update", write)
+    invoke(monkeypatch, ssi_shutdown, *words.split())
+    assert ", ".join(machines.events[:2]) == events
 
 
 def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, monkeypatch: pytest.MonkeyPatch) -> None:

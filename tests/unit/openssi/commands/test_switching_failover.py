@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import signal
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -19,6 +20,7 @@ from openssi.cluster import (
     failover_members,
     failover_settings,
     failover_state,
+    failover_update,
     localboot,
     remote_commands,
 )
@@ -26,6 +28,7 @@ from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import Copy
 from openssi.commands import record_transitions, refresh, renew_layer
 from openssi.core import files, run
+from openssi.core.errors import Error
 from openssi.initrd import failover_layer
 
 
@@ -249,3 +252,29 @@ def test_a_newer_library_is_named_and_reaches_the_images_without_a_change_of_set
     assert "failover.img: out of date (/lib/libssl.so.3)" in capsys.readouterr().out
     assert [renew_layer.main([]), renew_layer.main([]), make_images.call_count] == [0, 0, 1]
     assert not engine.orders
+
+
+def test_a_member_that_restarts_alone_has_the_settings_of_the_others(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert call("ssi-failover update", monkeypatch) == 0
+    before = failover_members.read_next_view(engine.root)
+    for settings in (replace(SETTINGS, token_ms=10000), SETTINGS, replace(SETTINGS, watchdog_s=30)):
+        (engine.root / failover_settings.SETTINGS).write_text(settings.text)
+        assert call("ssi-failover update", monkeypatch) == 0
+        assert failover_members.read_next_view(engine.root) == before
+        with monkeypatch.context() as patch:
+            patch.setattr(remote_commands, "ask_node", lambda *_, **__: engine.view.splitlines())
+            assert failover_members.awaits_other_settings(engine.root, 1) == (settings != SETTINGS)
+    engine.orders.clear()
+    restart = partial(failover_update.apply_deferred_update, engine.root, print, print)
+    restart(dry=True)
+    assert not engine.asked("boot device")
+    engine.failing = "boot device"
+    with pytest.raises(Error, match="not up to date"):
+        restart(dry=False)
+    engine.failing = "no word"
+    for _ in range(2):
+        restart(dry=False)
+    assert engine.asked("boot device") == [1, 2, 3] and not engine.asked("cibadmin --modify")
+    assert failover_members.read_next_view(engine.root) != before
