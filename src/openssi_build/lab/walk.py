@@ -118,7 +118,8 @@ class Walk:
         *prepared, upgrade = self.steps["step-2-4"]
         for line in prepared:
             self.ok(f"{line} 2>&1 | cat")
-        self.dialogue(upgrade, [(r"DOWNGRADED:\s+libproc2-0 procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S)
+        # The kernel is among them when Debian has a newer one than the repository holds.
+        self.dialogue(upgrade, [(r"DOWNGRADED:\s+libproc2-0 (?:linux-\S+ )*procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S)
 
     def install(self, cvip: str = "", *, failover: bool = False) -> None:
         """Step 2.6: the package asks its questions and makes the first node."""
