@@ -70,6 +70,8 @@ def test_a_disk_without_reservations_is_refused(members: Members) -> None:
     for order in ("test 2", "on"):
         members.ok(f"ssi-failover {order} --reserve-disk 2>&1 | grep 'error: .*persistent reservations'")
     members.ok("ssi-failover | grep 'is off'")
+    members.append("/etc/initramfs-tools/modules", ["virtio_scsi", "sd_mod"])
+    members.ok("update-initramfs -u")
     members.shut_down("ssi-shutdown -h -t 1500", on=1)
     members.reached.add("off")
 

@@ -224,8 +224,7 @@ def write_configuration(
     changes = [
         *_image_changes(cluster.root, drivers),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
-        _settings_change(cluster.root, settings),
-        FileChange(fstab.MOVED_LIST, moved_filesystems.format_list(moved)),
+        *_root_changes(cluster.root, settings, moved),
         FileChange(_CHRONY.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)),
         FileChange(_CHRONY.format("node"), chrony_node_text(cluster.service_address)),
         FileChange(str(failover_settings.KEY), pack_secrets(cluster.root), mode=0o600),
@@ -233,14 +232,19 @@ def write_configuration(
     apply_changes(cluster.root, changes, Journal(cluster.root), say)
 
 
-def defer_configuration(root: Path, settings: FailoverSettings, say: Callable[[str], None]) -> None:
-    """Write the settings alone, and note that write_configuration() is due; the caller holds the lock."""
+def defer_configuration(
+    root: Path, settings: FailoverSettings, moved: Sequence[FstabEntry], say: Callable[[str], None]
+) -> None:
+    """Write what is in no boot image, and note that write_configuration() is due; the caller holds the lock."""
     files.write_file(root / failover_settings.DEFERRED, "")
-    apply_changes(root, [_settings_change(root, settings)], Journal(root), say)
+    apply_changes(root, _root_changes(root, settings, moved), Journal(root), say)
 
 
-def _settings_change(root: Path, settings: FailoverSettings) -> FileChange:
-    return FileChange(failover_settings.SETTINGS, keep_comments(root / failover_settings.SETTINGS, settings.text))
+def _root_changes(root: Path, settings: FailoverSettings, moved: Sequence[FstabEntry]) -> list[Change]:
+    return [
+        FileChange(failover_settings.SETTINGS, keep_comments(root / failover_settings.SETTINGS, settings.text)),
+        FileChange(fstab.MOVED_LIST, moved_filesystems.format_list(moved)),
+    ]
 
 
 def is_layer_current(cluster: Cluster, settings: FailoverSettings) -> bool:

@@ -89,6 +89,8 @@ def plan_failover_update(
     reason = (
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )
+    if reason and not (cluster.root / failover_settings.LAYER).exists():
+        raise Error(f"root failover was switched off, and {reason}", hint="ssi-shutdown -r first")
     numbers = [node.number for node in members]
     # Until the restart, the old members and the new ones could each have a majority.
     if running and reason and (leaving := running.online.difference(numbers)):
@@ -172,9 +174,11 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
     cluster, names = update.cluster, _join(node.number for node in update.members)
     if update.running and update.restart_reason:
         with configuration.lock_cluster(cluster.root):
-            failover.defer_configuration(cluster.root, update.settings, say)
+            failover.defer_configuration(cluster.root, update.settings, update.moved, say)
+            derived_files.refresh_derived_files(configuration.load_cluster(cluster.root))
+        _mount_moved(cluster, warn)
         _dismiss_former_members(update, None, say, warn)
-        say(f"node {names} keep their settings, boards and disks ({update.restart_reason}) until ssi-shutdown -r")
+        say(f"node {names} keep their settings, boards and copies ({update.restart_reason}) until ssi-shutdown -r")
         return
     _write_boot_devices(update, say, warn)
     if update.running:
@@ -191,11 +195,16 @@ def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool) -> None
     if not (root / DEFERRED).exists():
         return
     with failover_settings.lock_members(root, dry=dry):
-        if settings := failover_settings.read_failover_settings(root):
-            update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
-            say(update.line if dry else "root failover gets its new settings")
-            if not dry:
-                _write_boot_devices(update, say, warn)
+        hint = "--force restarts with the old ones; for a lost member see README.hardmounts, Limits"
+        try:
+            if settings := failover_settings.read_failover_settings(root):
+                update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
+                say(update.line if dry else "root failover gets its new settings")
+                hint = "the boot devices may differ now: mend it, and repeat the command before a member restarts"
+                if not dry:
+                    _write_boot_devices(update, say, warn)
+        except Error as problem:
+            raise Error(f"new settings of root failover: {problem}", hint=hint) from None
 
 
 def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
@@ -207,9 +216,7 @@ def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
         failover.write_configuration(cluster, update.settings, update.drivers, update.moved, say)
         derived_files.refresh_derived_files(configuration.load_cluster(root))
     if update.running:
-        moved_filesystems.mount_moved(cluster)
-        for line in moved_filesystems.list_filesystem_problems(cluster, cluster.init_node.number):
-            warn(line)
+        _mount_moved(cluster, warn)
     else:
         failover.keep_card(cluster)
     failover.make_images(root)
@@ -220,6 +227,12 @@ def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
     root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)
     (root / DEFERRED).unlink(missing_ok=True)
+
+
+def _mount_moved(cluster: Cluster, warn: Say) -> None:
+    moved_filesystems.mount_moved(cluster)
+    for line in moved_filesystems.list_filesystem_problems(cluster, cluster.init_node.number):
+        warn(line)
 
 
 def _dismiss_former_members(update: FailoverUpdate, written: EngineView | None, say: Say, warn: Say) -> None:

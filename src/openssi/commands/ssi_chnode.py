@@ -96,7 +96,7 @@ def _change(cluster: Cluster, options: argparse.Namespace) -> int:
         print("nothing changed")
     if update and changed.initnode:
         failover_update.apply_failover_update(update, print, print_warning)
-    elif device and device != "none":
+    if device and device != "none" and (not (update and changed.initnode) or update.restart_reason):
         _install_device(configuration.load_cluster(root), changed, options.device)
     for line in _list_device_warnings(root, node, changed, written=bool(device)):
         print_warning(line)

@@ -98,7 +98,7 @@ def main(argv: Sequence[str]) -> int:
     # Before it is forwarded, too: a refusal of the init node might not be seen.
     _require_no_inhibitor([number for step in steps for number in step], options)
     if configuration.this_node_number(root) != first:
-        return _forward(first, argv, apart=[first] in steps and not options.dry_run)
+        return _forward(root, first, argv, options, apart=[first] in steps and not options.dry_run)
     has_engine = [first] in steps and failover_settings.is_member(root)
     if not options.force:
         _check_plan(cluster, steps, first, living_numbers, options)
@@ -108,7 +108,7 @@ def main(argv: Sequence[str]) -> int:
     verb = "poweroff" if options.halt else "reboot"
     if first in targets and [first] not in steps:
         print(f"node {first} stays up: it has the root of the nodes that do")
-    if has_engine and options.reboot:
+    if has_engine:
         _bring_new_settings(root, options)
     if options.dry_run:
         print("\n".join(f"{verb} {remote_commands.format_ranges(step)}" for step in steps))
@@ -137,19 +137,20 @@ def main(argv: Sequence[str]) -> int:
 def _bring_new_settings(root: Path, options: argparse.Namespace) -> None:
     """Give the members of root failover the settings that have waited for this restart; with --force a failure is a warning."""
     try:
-        failover_update.apply_deferred_update(root, print, print_warning, dry=options.dry_run)
+        if options.reboot:
+            failover_update.apply_deferred_update(root, print, print_warning, dry=options.dry_run)
     except Error as problem:
-        message = f"new settings of root failover: {problem.message}"
         if not options.force:
-            raise Error(message, hint=f"{problem.hint or 'mend it'}; --force goes on") from None
-        print_warning(message)
+            raise
+        print_warning(problem.message)
 
 
-def _forward(first: int, argv: Sequence[str], *, apart: bool) -> int:
+def _forward(root: Path, first: int, argv: Sequence[str], options: argparse.Namespace, *, apart: bool) -> int:
     """Run the command on the init node ``first``; ``apart`` from the connection, which ends with this node."""
     start = []
     if apart:
         remote_commands.ask_node(first, ["ssi-shutdown", "--dry-run", *argv])  # nobody would see a later refusal
+        _bring_new_settings(root, options)
         start = ["systemd-run", "--collect", "--unit", "ssi-shutdown"]
     return remote_commands.forward_command(first, [*start, "ssi-shutdown", *argv])
 

@@ -119,7 +119,9 @@ class Walk:
         for line in prepared:
             self.ok(f"{line} 2>&1 | cat")
         # The kernel is among them when Debian has a newer one than the repository holds.
-        self.dialogue(upgrade, [(r"DOWNGRADED:\s+libproc2-0 (?:linux-\S+ )*procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S)
+        self.dialogue(
+            upgrade, [(r"DOWNGRADED:\s+libproc2-0 (?:linux-\S+ )*procps[\s\S]*\[Y/n\] ", "y")], PROMPT, BOOT_S
+        )
 
     def install(self, cvip: str = "", *, failover: bool = False) -> None:
         """Step 2.6: the package asks its questions and makes the first node."""

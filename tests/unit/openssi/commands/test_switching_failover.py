@@ -266,15 +266,32 @@ def test_a_member_that_restarts_alone_has_the_settings_of_the_others(
         with monkeypatch.context() as patch:
             patch.setattr(remote_commands, "ask_node", lambda *_, **__: engine.view.splitlines())
             assert failover_members.awaits_other_settings(engine.root, 1) == (settings != SETTINGS)
+    assert len(engine.asked("failover/export")) == 4
     engine.orders.clear()
     restart = partial(failover_update.apply_deferred_update, engine.root, print, print)
     restart(dry=True)
     assert not engine.asked("boot device")
     engine.failing = "boot device"
-    with pytest.raises(Error, match="not up to date"):
+    with pytest.raises(Error, match=r"not up to date.*may differ"):
         restart(dry=False)
     engine.failing = "no word"
     for _ in range(2):
         restart(dry=False)
     assert engine.asked("boot device") == [1, 2, 3] and not engine.asked("cibadmin --modify")
     assert failover_members.read_next_view(engine.root) != before
+
+
+def test_after_off_the_engine_is_only_switched_on_again_as_it_runs(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    failover.remove_configuration(engine.root)
+    (engine.root / failover_settings.SETTINGS).write_text(SETTINGS.text)  # saved before
+    assert call("ssi-failover on --witness 3 --reserve-disk", monkeypatch) == 1
+    assert "ssi-shutdown -r first" in capsys.readouterr().err
+    assert call("ssi-failover on --witness 3", monkeypatch) == 0
+
+
+def test_a_node_that_joins_while_settings_wait_can_boot(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, token_ms=10000).text)
+    assert call("ssi-chnode 4 --failover --device UUID=4", monkeypatch) == 0
+    assert engine.asked("boot device") == [4]
