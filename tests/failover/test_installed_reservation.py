@@ -103,7 +103,7 @@ def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> N
     members.switch_on(other, "own")
     members.lab.machines[other].wait(PROMPT, BOOT_S)
     assert members.server(PAIR) == 3 - other
-    members.ok(f"{IN_LAYER} sh -c 'cat /usr/lib/*/libknet.so.1' | cmp - {library}", on=other)
+    members.ok(f"{IN_LAYER} sh -c 'cat /lib/*/libknet.so.1' | cmp - {library}", on=other)
 
 
 def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(members: Members) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -53,7 +54,8 @@ class InstalledMembers(Walk):
             f"{at['card'] or ',romfile='}",
         ]  # fmt: skip
         if self.array:
-            initiator = f"file.initiator-name=iqn.2001-01.test:node{number}"
+            # qemu's ISID is another one at each start. The kernel's target would not let that write under the name that has the reservation.
+            initiator = f"file.initiator-name=iqn.2001-01.test:node{number}-{secrets.token_hex(4)}"
             argv += ["-drive", f"if=none,id=shared,format=raw,file={self.array},{initiator}"]
             argv += ["-device", "virtio-scsi-pci,addr=0xf", "-device", f"scsi-block,drive=shared{at['shared']}"]
         elif number != 3:
