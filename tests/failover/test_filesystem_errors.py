@@ -74,16 +74,25 @@ def test_a_root_without_a_free_inode_is_taken_over_with_its_locks(lab: Lab) -> N
     assert "NFS: 10.10.0.100: lost" not in third.text
 
 
-def test_a_filesystem_with_an_open_file_is_unmounted_when_its_line_has_gone(lab: Lab) -> None:
+def test_a_filesystem_with_an_open_file_is_unmounted_when_its_line_has_gone_and_seen_when_that_is_back(
+    lab: Lab,
+) -> None:
     server, third = lab.machines[find_server(lab)], lab.machines[3]
     for place in ("", "/written"):
         third.send(f"""start {FLOCK} {place}/held sh -c "echo '<5>HELD'; sleep 1d"\n""")
         third.wait(r"\] HELD", PATIENCE_S)
-    update = f"true >/srv/root/{fstab.MOVED_LIST}; /lib/failover/export 10.10.0.100"
+    table, export = f"/srv/root/{fstab.MOVED_LIST}", "/lib/failover/export 10.10.0.100"
+    update = f"cp {table} /var/run/saved; true >{table}; {export}"
     again = "for try in $(seq 20); do flock /var/run/disks.lock /lib/failover/mount-disks; sleep 1; done"
     assert len(ask_layer(server, f"{update}; {again}; {moved_filesystems.SERVED}")) == 1
     server.send(f"start {FLOCK} --nonblock /held true; echo '<5>TRIED' $?\n")
     assert server.wait(r"\] TRIED (\d+)\s", PATIENCE_S)[1] == "1"
+
+    server.send("start until ls / /written && [ ! -e /written/held ]; do sleep 1; done >/dev/null; echo '<5>EMPTY'\n")
+    server.wait(r"\] EMPTY", PATIENCE_S)
+    assert len(ask_layer(server, f"cp /var/run/saved {table}; {export}; {again}; {moved_filesystems.SERVED}")) == 2
+    server.send("start until [ -e /written/held ]; do sleep 1; done; echo '<5>BACK'\n")
+    server.wait(r"\] BACK", PATIENCE_S)
 
 
 def test_errors_and_write_protection_are_named(lab: Lab) -> None:
