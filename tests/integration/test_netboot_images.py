@@ -154,6 +154,7 @@ def test_the_bill_of_materials_names_each_binary_and_its_sources(
     source = apt.Apt(
         cache, "trixie", mirror=find_mirror(checkout_settings.repository), component="main non-free-firmware"
     )
+    source.update(max_age=0)  # the kernel was chosen from other lists, which may be newer
     for name, key in packages.items():
         deb_file = source.download([f"{name}={elements[key]['versionInfo']}"]).popitem()[1]
         fields = run.output(
