@@ -59,6 +59,18 @@ def ask_without_library(some: list[str]) -> dict[str, tuple[int, bytes]]:
     return answers
 
 
+def differs(command: str, answer: tuple[int, bytes], plain: list[tuple[int, bytes]]) -> bool:
+    """Return True if the ``plain`` answers are all the same, and ``answer`` is another one.
+
+    Some never say the same twice: the time, a process number. What the programs of a script print at the same time mixes anywhere,
+    even within a word, and the library changes which is first: only in WORK does the order of the bytes count.
+    """
+    levelled, *others = [
+        (status, text if command in WORK else bytes(sorted(text))) for status, text in (answer, *plain)
+    ]
+    return len(set(others)) == 1 and levelled != others[0]
+
+
 TABLE.mkdir(exist_ok=True)
 for name in ("+bash-ll", f"={Path('/proc/self/ns/net').readlink()}"):
     (TABLE / name).touch()
@@ -66,11 +78,10 @@ assert "loadlevel" in Path("/proc/self/maps").read_text(), "this program has no 
 print(len(programs))
 answers: dict[str, list[tuple[int, bytes]]] = {command: [] for command in commands}
 changed = commands
-for _ in range(5):  # what two programs of a pipe print mixes in another way each time; a real difference stays
+for _ in range(20):  # a program may print more or less before it finds its pipe closed; a real difference stays
     with_library, without = ask_all(changed), ask_without_library(changed)
     for command in changed:
         answers[command].append(without[command])
-    changed = [command for command in changed if with_library[command] not in answers[command]]
+    changed = [command for command in changed if differs(command, with_library[command], answers[command])]
 for command in changed:
-    if len(set(answers[command])) == 1:  # some never say the same twice: the time, a process number
-        print(command, with_library[command], answers[command][0])
+    print(command, with_library[command], answers[command][0])
