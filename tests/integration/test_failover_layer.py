@@ -100,7 +100,11 @@ def test_a_new_library_gets_into_the_layer_whose_texts_stay(data: Path) -> None:
     pack_program(data, "answer()", "-lanswer", f"-Wl,-rpath,{data}/private")
     layer, library = data / "layer.img", data / "private/libanswer.so"
     pack = partial(failover_layer.pack_layer, Path("/"), {"etc/hosts": "ours"}, data, [f"{data}/program"])
-    renew = partial(failover_layer.renew_programs, Path("/"), layer, data)
+
+    def renew() -> tuple[list[str], bytes]:
+        names, archives = failover_layer.renew_programs(Path("/"), layer, data)
+        return names, b"".join(map(failover_layer.pack_files, archives))
+
     layer.write_bytes(pack())
     assert renew() == ([], pack())
     library.write_bytes(library.read_bytes() + b"newer")

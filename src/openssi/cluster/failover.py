@@ -5,7 +5,6 @@ The layer starts from a member's own boot device, before there is a root; for a 
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import re
@@ -260,9 +259,11 @@ def renew_layer(root: Path, *, dry: bool = False) -> str:
     """
     if not (root / LAYER).exists():
         return ""
-    with contextlib.nullcontext() if dry else configuration.lock_cluster(root):
-        names, layer = failover_layer.renew_programs(root, root / LAYER)
-        if names and not dry:
+    names, _ = failover_layer.renew_programs(root, root / LAYER)  # after nearly each package: nobody waits for that
+    if names and not dry:
+        with configuration.lock_cluster(root):
+            _, archives = failover_layer.renew_programs(root, root / LAYER)
+            layer = b"".join(map(failover_layer.pack_files, archives))
             apply_changes(root, [FileChange(str(LAYER), layer)], Journal(root), lambda _: None)
     return "".join(names[:1]) + (f" and {len(names) - 1} more" if names[1:] else "")
 

@@ -38,7 +38,8 @@ def main(argv: Sequence[str]) -> int:
         *(["--dry-run"] if options.dry_run else []),
         *(["--quiet"] if options.quiet or options.json else []),
     ]
-    stale = _renew_layer(root, dry=options.dry_run or not options.build) if options.build or not options.quiet else []
+    for_hook = options.quiet and not options.build
+    stale = [] if for_hook else _renew_layer(root, dry=options.dry_run or not options.build)
     failed = mkinitrd.main(words) if options.build else 0
     # A call that made the images has already reported their problems; --quiet is for hooks, which make them too.
     warnings = [] if options.build or options.quiet else list(installed_images.list_image_problems(root))

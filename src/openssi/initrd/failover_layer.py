@@ -40,28 +40,28 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
     return pack_files(common) + pack_files(own | {f"/{name}": text.encode() for name, text in texts.items()})
 
 
-def renew_programs(root: Path, layer: Path, data: Path | None = None) -> tuple[list[str], bytes]:
-    """Return the paths of the programs and libraries that ``root`` has in another version than the file ``layer``, and the layer with those.
+def renew_programs(root: Path, layer: Path, data: Path | None = None) -> tuple[list[str], list[dict[str, bytes]]]:
+    """Return the paths of the programs and libraries that ``root`` has in another version than the file ``layer``, and its archives with those.
 
-    Its texts stay, and so do further programs that are gone. Nothing is renewed in the layer of another version of ``data``:
-    our scripts would not fit its texts.
+    Each archive is for pack_files(). The texts stay, and so do further programs that are gone. Nothing is renewed in the layer of
+    another version of ``data``: our scripts would not fit its texts.
     """
-    platform, data, image = host_architecture(), data or root / DATA, layer.read_bytes()
+    platform, data = host_architecture(), data or root / DATA
     archives = [
         {f"/{entry.name}": entry.content for entry in segment.entries if stat.S_ISREG(entry.mode)}
-        for segment in codecs.read_segments(image, str(layer))
+        for segment in codecs.read_segments(layer.read_bytes(), str(layer))
     ]
     if len(archives) != 2:
         raise Error(f"{layer}: expected two archives", hint="ssi-failover update")
     old_common, old_own = archives
     if not _read_scripts(data).items() <= old_common.items():
-        return [], image
+        return [], archives
     common = read_common_files(root, data, platform)
     further = [name for name, content in old_own.items() if content.startswith(elf.MAGIC)]
     own = old_own | read_with_libraries(root, [name for name in further if (root / name[1:]).is_file()], platform)
     own = {name: content for name, content in own.items() if name not in common}
     names = sorted(name for name, _ in (common | own).items() - (old_common | old_own).items())
-    return names, pack_files(common) + pack_files(own) if names else image
+    return names, [common, own]
 
 
 def read_common_files(root: Path, data: Path, platform: Architecture) -> dict[str, bytes]:
