@@ -190,21 +190,27 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
         say(f"node {names} take part in root failover from their next boot on: restart all together, ssi-shutdown -r")
 
 
-def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool) -> None:
-    """Write the settings that have waited, if any, onto the members' boot devices; the caller then restarts the whole cluster."""
+def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool, force: bool = False) -> None:
+    """Write the settings that have waited, if any, onto the members' boot devices; the caller then restarts the whole cluster.
+
+    With ``force``, settings that are refused are a warning. A write that fails is always an Error: the members may differ then.
+    """
     if not (root / DEFERRED).exists():
         return
     with failover_settings.lock_members(root, dry=dry):
-        hint = "--force restarts with the old ones; for a lost member see README.hardmounts, Limits"
+        hint = "--force restarts without them; for a lost member see README.hardmounts, Limits"
         try:
             if settings := failover_settings.read_failover_settings(root):
                 update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
                 say(update.line if dry else "root failover gets its new settings")
                 hint = "the boot devices may differ now: mend it, and repeat the command before a member restarts"
+                force = False
                 if not dry:
                     _write_boot_devices(update, say, warn)
         except Error as problem:
-            raise Error(f"new settings of root failover: {problem}", hint=hint) from None
+            if not force:
+                raise Error(f"new settings of root failover: {problem}", hint=hint) from None
+            warn(f"new settings of root failover: {problem}")
 
 
 def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:

@@ -135,14 +135,8 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _bring_new_settings(root: Path, options: argparse.Namespace) -> None:
-    """Give the members of root failover the settings that have waited for this restart; with --force a failure is a warning."""
-    try:
-        if options.reboot:
-            failover_update.apply_deferred_update(root, print, print_warning, dry=options.dry_run)
-    except Error as problem:
-        if not options.force:
-            raise
-        print_warning(problem.message)
+    if options.reboot:
+        failover_update.apply_deferred_update(root, print, print_warning, dry=options.dry_run, force=options.force)
 
 
 def _forward(root: Path, first: int, argv: Sequence[str], options: argparse.Namespace, *, apart: bool) -> int:

@@ -79,9 +79,10 @@ def test_root_failover_does_not_begin_while_the_root_s_disk_can_start_a_machine(
 def test_new_settings_are_written_before_all_nodes_restart_which_a_failure_stops(
     words: str, events: str, machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def write(*_: object, **__: object) -> None:
+    def write(*_: object, force: bool, **__: object) -> None:
         machines.events.append("write")
-        raise Error("node 2: the boot device is not up to date")
+        if not force:
+            raise Error("node 2: has no watchdog")
 
     machines.use_failover()
     monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])

@@ -243,8 +243,9 @@ def test_the_lines_for_the_former_machine_of_a_node_are_named(
 def test_a_newer_library_is_named_and_reaches_the_images_without_a_change_of_settings(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def renew(_: Path, layer: Path) -> tuple[list[str], bytes]:
-        return ([] if layer.read_bytes() == b"new" else ["/lib/libssl.so.3"]), b"new"
+    def renew(_: Path, layer: Path) -> tuple[list[str], list[dict[str, bytes]]]:
+        new = {"/lib/libssl.so.3": b"new"}
+        return ([] if layer.read_bytes() == failover_layer.pack_files(new) else list(new)), [new]
 
     monkeypatch.setattr(failover_layer, "renew_programs", renew)
     monkeypatch.setattr(run, "run_interactive", make_images := Mock(return_value=0))
@@ -272,8 +273,14 @@ def test_a_member_that_restarts_alone_has_the_settings_of_the_others(
     restart(dry=True)
     assert not engine.asked("boot device")
     engine.failing = "boot device"
-    with pytest.raises(Error, match=r"not up to date.*may differ"):
-        restart(dry=False)
+    for force in (False, True):
+        with pytest.raises(Error, match=r"not up to date.*may differ"):
+            restart(dry=False, force=force)
+    with monkeypatch.context() as patch:
+        patch.setattr(failover, "list_drivers", Mock(side_effect=Error("node 2: has no watchdog")))
+        with pytest.raises(Error, match="--force restarts without them"):
+            restart(dry=False)
+        restart(dry=False, force=True)
     engine.failing = "no word"
     for _ in range(2):
         restart(dry=False)
