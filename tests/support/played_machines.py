@@ -65,7 +65,7 @@ class Machines:
         return []
 
     def query_votes(self) -> engine_votes.Votes:
-        return engine_votes.Votes(frozenset({1, 2, 3} - self.off), False, 3, 2)
+        return engine_votes.Votes(frozenset({1, 2, 3} - self.off), frozenset(), 3, 2)
 
     def ask_node(self, number: int, argv: list[str], **_: object) -> list[str]:
         assert number == self.server

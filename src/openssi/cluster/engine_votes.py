@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from openssi.cluster import ending_nodes
@@ -17,12 +17,17 @@ from openssi.core.errors import Error
 
 @dataclass(frozen=True)
 class Votes:
-    """The ``nodes`` that vote, and whether a ``witness`` outside does; of ``expected`` votes the cluster needs ``quorum``."""
+    """The ``nodes`` that vote, and those that are ``witnessed`` by a machine outside; of ``expected`` votes the cluster needs ``quorum``."""
 
     nodes: frozenset[int]
-    witness: bool
+    witnessed: frozenset[int]
     expected: int
     quorum: int
+
+    @property
+    def witness(self) -> bool:
+        """True if the witness votes for all nodes: each counts it by itself."""
+        return bool(self.nodes) and self.nodes <= self.witnessed
 
     @property
     def total(self) -> int:
@@ -39,15 +44,15 @@ def query_votes(timeout: float = run.PATIENCE_S) -> Votes:
     if counts is None:
         raise Error("the HA engine does not report its votes", hint=f"{IN_LAYER} corosync-quorumtool -s")
     devices = dict(re.findall(r"^ +([1-9]\d*) +1 +(\S+)", report, re.MULTILINE))  # node 0 is the witness
-    witness = any(flags.startswith("A,V,") for flags in devices.values())  # alive, and votes
-    return Votes(frozenset(map(int, devices)), witness, int(counts[1]), int(counts[2]))
+    witnessed = frozenset(int(node) for node, flags in devices.items() if flags.startswith("A,V,"))  # alive, and votes
+    return Votes(frozenset(map(int, devices)), witnessed, int(counts[1]), int(counts[2]))
 
 
 def require_majority_without(root: Path, numbers: Iterable[int], hint: str) -> None:
     """Raise Error with ``hint`` if the members that are left without the nodes ``numbers`` would reset themselves."""
     votes = query_votes()
     going = votes.nodes.intersection(numbers)
-    left = len(votes.nodes - going - ending_nodes.list_ending_nodes(root)) + votes.witness
+    left = replace(votes, nodes=votes.nodes - going - ending_nodes.list_ending_nodes(root)).total
     if going and left < votes.quorum:
         raise Error(
             f"node {format_ranges(sorted(going))}: needed by root failover: "

@@ -71,7 +71,8 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState, *, timeout: f
     if not failover_engine.list_successors(state.members, cluster.root_capable):
         yield "no other node can take the root now"
     if state.witness_votes is False:
-        yield "the witness does not vote"
+        missed = state.votes.nodes - state.votes.witnessed
+        yield "the witness does not vote" + (f" for node {min(missed)}" if state.votes.witnessed else "")
     if state.votes.total <= state.votes.quorum:
         yield f"{state.votes.total} of {state.votes.expected} vote: the next failure stops the cluster"
     if state.server:

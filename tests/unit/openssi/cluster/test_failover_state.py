@@ -33,11 +33,14 @@ NO_SUCCESSOR = "no other node can take the root now"
 
 @dataclass
 class Engine:
-    """``device`` has corosync's flags for the witness, if there is one; ``second`` the attributes of node 2 in the XML of crm_mon, which has ``more``."""
+    """``device`` has corosync's flags for the witness, if there is one, unless node 2 has ``second_device``;
+
+    ``second`` the attributes of node 2 in the XML of crm_mon, which has ``more``."""
 
     device: str = "A,V,NMW"
     second: str = 'online="true"'
     more: str = ""
+    second_device: str = ""
 
     def run_on(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         clusters.make_members(root)
@@ -50,7 +53,7 @@ class Engine:
             f"Expected votes:   {3 if self.device else 2}",
             f"Quorum:           {2 if self.device else 1}  ",
             f"         1          1 {self.device:>10} node1 (local)",
-            f"         2          1 {self.device:>10} node2" if self.second else "",
+            f"         2          1 {self.second_device or self.device:>10} node2" if self.second else "",
             "         0          1            Qdevice" if self.device else "",
         ]
         monkeypatch.setenv("OPENSSI_ROOT", str(root))
@@ -162,15 +165,25 @@ def test_an_engine_that_is_silent_or_not_started_is_a_warning(tmp_path: Path, mo
     assert check(tmp_path) == ["root failover begins with the next restart of the cluster"]
 
 
-@pytest.mark.parametrize(("device", "votes"), [("A,V,NMW", True), ("A,NV,NMW", False)])
+@pytest.mark.parametrize(
+    ("engine", "votes"), [(Engine(), True), (Engine("A,NV,NMW"), False), (Engine("NR", second_device="A,V,NMW"), False)]
+)
 def test_a_fence_is_tried_only_while_the_witness_votes(
-    device: str, votes: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    engine: Engine, votes: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    Engine(device).run_on(tmp_path, monkeypatch)
+    engine.run_on(tmp_path, monkeypatch)
     assert run_command("ssi-failover", ["--json"], monkeypatch) == 0
     assert json.loads(capsys.readouterr().out)["witness-votes"] is votes
     assert run_command("ssi-failover", ["test", "2", "--dry-run"], monkeypatch) == (0 if votes else 1)
     assert ("would reset" if votes else "1 of 3 votes would be left") in "".join(capsys.readouterr())
+
+
+def test_a_node_that_alone_has_lost_the_witness_is_named_and_may_go(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Engine(second_device="NR").run_on(tmp_path, monkeypatch)
+    assert "the witness does not vote for node 2" in check(tmp_path)
+    assert run_command("ssi-failover", ["test", "2", "--dry-run"], monkeypatch) == 0
 
 
 def test_an_engine_that_runs_after_off_is_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -65,7 +65,9 @@ def test_a_dry_run_changes_nothing(
     monkeypatch.setattr(failover, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
     monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
     monkeypatch.setattr(membership, "read_members", lambda _: {})
-    monkeypatch.setattr(engine_votes, "query_votes", lambda *_: engine_votes.Votes(frozenset({1, 2, 3}), False, 3, 2))
+    monkeypatch.setattr(
+        engine_votes, "query_votes", lambda *_: engine_votes.Votes(frozenset({1, 2, 3}), frozenset(), 3, 2)
+    )
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
     monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
     before = machine_tree.picture(tmp_path)
