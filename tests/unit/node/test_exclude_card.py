@@ -12,14 +12,26 @@ from openssi.core import run
 PROGRAM = ROOT / "failover/system/usr/lib/openssi/exclude-card"
 
 
-@pytest.mark.parametrize(("more", "excluded"), [({}, ["eth0"]), ({"run/ssi/disk-cards": "0a\n0c"}, ["eth0", "eth2"])])
+@pytest.mark.parametrize(
+    ("more", "excluded"),
+    [
+        ({"run/ssi/failover": ""}, ["eth0"]),
+        ({"run/ssi/failover": "", "run/ssi/disk-cards": "0a\n0c"}, ["eth0", "eth2"]),
+        ({"run/ssi/role": "node", "cluster/etc/failover.fstab": ""}, ["eth0"]),
+        ({"run/ssi/role": "node", "cluster/etc/failover.fstab": "", "run/ssi/nodenum": "2"}, []),
+        ({"run/ssi/role": "init", "cluster/etc/failover.fstab": ""}, []),
+        ({"run/ssi/role": "node"}, []),
+    ],
+)
 def test_the_cards_of_the_boot_image_are_excluded(tmp_path: Path, more: dict[str, str], excluded: list[str]) -> None:
     cards = {"eth0": "0a", "eth1": "0b", "eth2": "0c", "tun0": ""}
     texts = {f"sys/class/net/{card}/address": mac for card, mac in cards.items()}
-    for name, text in {**texts, "run/ssi/failover": "", "run/ssi/interconnect": "0a", **more}.items():
+    texts |= {"run/ssi/nodenum": "1", "etc/clustertab": "1 10.0.0.1 0a P 1 -\n2 10.0.0.2 0d P 0 -"}
+    for name, text in {**texts, "run/ssi/interconnect": "0a", **more}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
     env = {"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}
     assert [card for card in cards if run.run_status([PROGRAM, card], env=env)[0]] == excluded
     run.run([PROGRAM], env=env)
-    assert (tmp_path / "run/ssi/networking").read_text() == f"EXCLUDE_INTERFACES={' '.join(excluded)}\n"
+    lines = [path.read_text() for path in tmp_path.glob("run/ssi/networking")]
+    assert lines == ([f"EXCLUDE_INTERFACES={' '.join(excluded)}\n"] if excluded else [])
