@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -25,15 +26,30 @@ STOPPED = r"\] STOPPED (\d+)\."
 
 
 @pytest.fixture(scope="module")
-def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Three members that take part."""
+def watch(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watch]:
+    """Three members."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,), token_ms=5000, watchdog_s=WATCHDOG_S)
     base, directory = package_chroot.machine_base(project.root, project.cache), tmp_path_factory.mktemp("stop")
     with chroot.Chroot(base) as debian, Lab(directory, directory, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, directory)
-        Watch(small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})).wait_for_all()
-        yield lab
+        yield Watch(small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}))
+
+
+@pytest.fixture(scope="module")
+def lab(watch: Watch) -> Lab:
+    """Their machines, when all take part."""
+    watch.wait_for_all()
+    return watch.members.lab
+
+
+def test_a_member_whose_corosync_has_crashed_says_so_before_its_reset(watch: Watch) -> None:
+    watch.wait_for_all()
+    machine = watch.members.lab.machines[3]
+    machine.send("killall -SEGV corosync\n")
+    machine.wait_end(PATIENCE_S)
+    assert "corosync has ended" in machine.text and "Cluster connection terminated" in machine.text
+    assert re.search(r"UNHEALTHY[\s\S]*failover: .* \[(MAIN|TOTEM|QUORUM|KNET) *\]", machine.text)
 
 
 def test_a_member_whose_last_daemons_end_slowly_is_not_reset(lab: Lab) -> None:

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_more, wait_for_writers
+from support.member_consoles import (
+    ask_layer,
+    find_server,
+    switch_all_off,
+    type_in_layer,
+    wait_for_more,
+    wait_for_writers,
+)
 from support.tools import needs
-from support.waiting import PATIENCE_S
+from support.waiting import PATIENCE_S, eventually
 
 from openssi.cluster import fstab, moved_filesystems
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core import run
-from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
@@ -27,12 +32,6 @@ pytestmark = pytest.mark.boot
 
 FLOCK = "/lib/ld --library-path /lib /lib/flock"
 ERROR = "echo test >/sys/fs/ext4/{}/trigger_fs_error"
-
-
-def ask_layer(machine: Machine, script: str) -> list[str]:
-    """Return the lines that ``script`` prints in the HA layer."""
-    machine.send(f"""start echo "<5>LISTED $(/in-layer sh -c {shlex.quote(script)} | tr '\\n' ,)."\n""")
-    return machine.wait(r"\] LISTED (.*),\.", PATIENCE_S)[1].split(",")
 
 
 def list_problems(lab: Lab, first: str = "true") -> list[str]:
@@ -83,14 +82,15 @@ def test_a_filesystem_with_an_open_file_is_unmounted_when_its_line_has_gone_and_
         third.wait(r"\] HELD", PATIENCE_S)
     table, export = f"/srv/root/{fstab.MOVED_LIST}", "/lib/failover/export 10.10.0.100"
     update = f"cp {table} /var/run/saved; true >{table}; {export}"
-    again = "for try in $(seq 20); do flock /var/run/disks.lock /lib/failover/mount-disks; sleep 1; done"
-    assert len(ask_layer(server, f"{update}; {again}; {moved_filesystems.SERVED}")) == 1
+    again = f"flock /var/run/disks.lock /lib/failover/mount-disks; {moved_filesystems.SERVED}"
+    ask_layer(server, update)
+    eventually(lambda: len(ask_layer(server, again)) == 1, "the end of the mount", every=1)
     server.send(f"start {FLOCK} --nonblock /held true; echo '<5>TRIED' $?\n")
     assert server.wait(r"\] TRIED (\d+)\s", PATIENCE_S)[1] == "1"
 
     server.send("start until ls / /written && [ ! -e /written/held ]; do sleep 1; done >/dev/null; echo '<5>EMPTY'\n")
     server.wait(r"\] EMPTY", PATIENCE_S)
-    assert len(ask_layer(server, f"cp /var/run/saved {table}; {export}; {again}; {moved_filesystems.SERVED}")) == 2
+    assert len(ask_layer(server, f"cp /var/run/saved {table}; {export}; {again}")) == 2
     server.send("start until [ -e /written/held ]; do sleep 1; done; echo '<5>BACK'\n")
     server.wait(r"\] BACK", PATIENCE_S)
 

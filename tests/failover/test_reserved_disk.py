@@ -97,6 +97,8 @@ fence 1 register
 fence 1 reserve
 fence 2 register
 fence 1 watch &
+for try in 1 2 3 4 5; do usleep 700000; killall -q sleep; done
+expect fence 1 status
 fence 2 off node1
 wait
 """
@@ -123,6 +125,7 @@ fence 2 clear
 write 1
 fence 2 register
 not fence 2
+fence 1 status
 """
 
 

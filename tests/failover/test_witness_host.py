@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import run_switch
-from support.member_consoles import find_server, switch_all_off, wait_for_engine
+from support.member_consoles import ask_layer, find_server, switch_all_off, wait_for_engine
 from support.member_watch import Watch
 from support.partitions import MEETING_S
 from support.tools import needs
@@ -56,11 +56,19 @@ def run_witness(project: Project, directory: Path) -> Iterator[tuple[SmallMember
             run.stop_program(witness)
 
 
-def test_the_node_that_is_left_takes_the_root_over(project: Project, tmp_path: Path) -> None:
+def test_the_node_that_is_left_takes_the_root_over_although_its_qdevice_has_crashed_before(
+    project: Project, tmp_path: Path
+) -> None:
     with run_witness(project, tmp_path) as (members, debian, _):
 
         def lose(machine: Machine) -> None:
-            eventually(lambda: count_votes(debian) == 2, "the votes of both nodes")
+            (other,) = set(members.lab.machines.values()) - {machine}
+            again = "until /lib/failover/find-daemon corosync-qdevic >/dev/null; do sleep 1; done"
+            ask_layer(other, f"killall -KILL corosync-qdevice; sleep 1; {again}; echo")
+            votes = "corosync-quorumtool -s | grep -c A,V,"
+            eventually(
+                lambda: count_votes(debian) == 2 and ask_layer(other, votes) == ["2"], "the votes of both", every=2
+            )
             machine.kill()
 
         _, written = lost_server.lose_the_server(members, lose)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import time
 from collections import Counter
 
@@ -50,6 +51,12 @@ def type_in_layer(machine: Machine, line: str) -> None:
     count = machine.text.count(f"{line}: 0")
     machine.send(f"{line}\n")
     wait_for_more(machine, f"{line}: 0", count)
+
+
+def ask_layer(machine: Machine, script: str) -> list[str]:
+    """Return the lines that ``script`` prints in the HA layer."""
+    machine.send(f"""start echo "<5>LISTED $(/in-layer sh -c {shlex.quote(script)} | tr '\\n' ,)."\n""")
+    return machine.wait(r"\] LISTED (.*),\.", PATIENCE_S)[1].split(",")
 
 
 def expect_no_reset(lab: Lab, seconds: float) -> None:

@@ -28,7 +28,8 @@ SERVED = (
 )
 UNUSABLE = (
     'for name; do if ! device=$(/lib/failover/find-disk "$name" 2>&1); then echo "$device"; '
-    'elif [ "$(blockdev --getro "$device")" = 1 ]; then echo "$name is write-protected"; fi; done'
+    'elif [ "$(blockdev --getro "$device")" = 1 ]; then echo "$name is write-protected"; fi; done; '
+    '/usr/sbin/fence_disk status; [ $? != 1 ] || echo "has no key for the reserved disk until it restarts"'
 )
 _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")
 
