@@ -111,8 +111,7 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
     for number in PAIR:
         members.ok(f"echo {number} >/srv/only-{number} && sync /srv/only-{number}", on=number)
     machines[2].kill()
-    members.switch_on(2, "own")
-    machines[2].wait(PROMPT, BOOT_S)
+    members.start_own(2)
     members.until("ssi-failover", "split brain", BOOT_S)
     members.until("cat /proc/drbd", "ds:Outdated/", BOOT_S, on=2)
     members.ok("! ssi-failover move 2 && test ! -e /srv/only-2")
@@ -143,8 +142,7 @@ def test_a_board_is_added_and_tried_while_the_engine_runs(members: Members) -> N
         members.ok("ssi-failover test 2 | grep 'node 2 was fenced'")
         assert not machines[2].running
         members.ok("touch /srv/alone && sync /srv/alone")
-        members.switch_on(2, "own")
-        machines[2].wait(PROMPT, BOOT_S)
+        members.start_own(2)
         members.server(PAIR)
         members.wait_for_equal_copies()
         members.ok(f"rm /{BOARDS} && ssi-failover update")

@@ -51,8 +51,7 @@ def array(project: Project, members: Members) -> Iterator[str]:
 def start_from_the_disk(members: Members) -> None:
     members.switch_on(1, "shared")
     members.one.wait(PROMPT, BOOT_S)
-    members.switch_on(2, "own")
-    members.lab.machines[2].wait(PROMPT, BOOT_S)
+    members.start_own(2)
     members.until("cluster -v", r"^1: UP .* init[\s\S]*^2: UP", BOOT_S)
 
 
@@ -100,8 +99,7 @@ def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> N
     assert "libknet.so.1 when it restarts" in report and "not all members" not in report
     members.ok(f"ssi-failover test {other}", on=3 - other)
     members.lab.machines[other].wait_end(BOOT_S)
-    members.switch_on(other, "own")
-    members.lab.machines[other].wait(PROMPT, BOOT_S)
+    members.start_own(other)
     assert members.server(PAIR) == 3 - other
     members.ok(f"{IN_LAYER} sh -c 'cat /lib/*/libknet.so.1' | cmp - {library}", on=other)
 
@@ -116,8 +114,7 @@ def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(mem
     members.lab.machines[left].kill()
     members.start_alone(left)
     members.ok("grep written /srv/file && touch /srv/file && sync /srv/file", on=left)
-    members.switch_on(lost, "own")
-    members.lab.machines[lost].wait(PROMPT, BOOT_S)
+    members.start_own(lost)
     assert members.server(PAIR) == left
 
 

@@ -118,8 +118,7 @@ def test_the_node_that_is_left_takes_the_root_and_the_disk_over(members: Members
     members.lab.machines[lost].kill()
     assert members.server([left]) == left
     members.ok("grep kept /home/file && touch /home/file", on=left)
-    members.switch_on(lost, "own")
-    members.lab.machines[lost].wait(PROMPT, BOOT_S)
+    members.start_own(lost)
     assert members.server(PAIR) == left
     witness.until("openssi-witness", BOTH_VOTES, BOOT_S)
 

@@ -279,6 +279,11 @@ def test_another_node_becomes_the_witness_for_a_while(members: Members) -> None:
     members.ok("ssi-rmnode --yes --force 4")
 
 
+def test_48_jobs_spread_evenly_from_a_node_with_the_root_on_nfs(members: Members) -> None:
+    members.needs("started")
+    spread_48_jobs(members)
+
+
 def test_a_filesystem_leaves_the_root_and_joins_it_again_while_that_is_served(members: Members) -> None:
     members.needs("started")
     members.ok("echo stays >/home/mine && sed -i '/chard/s/^/#/' /etc/fstab && ssi-failover update", on=3)
@@ -295,19 +300,15 @@ def test_the_first_node_gets_another_machine_after_its_watchdog_has_reset_it(mem
     members.macs[1] = machines.machine_mac(11)
     empty(members.lab.directory / "node1.img", 512 << 20)
     members.ok(f"ssi-chnode 1 --mac {members.macs[1]}", on=3)
-    members.until("onnode 2 journalctl --unit openssi-refresh --since -1min | cat", "Finished", BOOT_S, on=3)
+    members.wait_for_boot_server(on=3)
     members.switch_on(1, "card")
     members.one.wait(PROMPT, BOOT_S)
     members.until("cluster -v", r"^1: UP", BOOT_S, on=3)
+    members.ok("systemctl is-active networking")
     members.give_boot_device(1, "", on=3)
     members.ok("ssi-failover update", on=3)
     members.reboot(1)
     members.move_root(1)
-
-
-def test_48_jobs_spread_evenly_from_a_node_with_the_root_on_nfs(members: Members) -> None:
-    members.needs("started")
-    spread_48_jobs(members)
 
 
 def test_a_server_that_is_cut_off_resets_itself_before_another_one_serves(members: Members) -> None:

@@ -42,12 +42,16 @@ class Members(Tour, InstalledMembers):
         self.ok(f"mkfs.ext4 -q -U {HOME} {home}")
         self.ok(f"echo UUID={HOME} /home ext4 chard,x-ssi.node=1:2 0 2 >>/etc/fstab")
 
+    def start_own(self, number: int) -> None:
+        """Start machine ``number`` from its own disk, and wait for its prompt."""
+        self.switch_on(number, "own")
+        self.lab.machines[number].wait(PROMPT, BOOT_S)
+
     def reboot(self, number: int) -> None:
         """Type reboot on node ``number``, and start it from its own disk."""
         self.lab.machines[number].send("reboot\n")
         self.lab.machines[number].wait_end(BOOT_S)
-        self.switch_on(number, "own")
-        self.lab.machines[number].wait(PROMPT, BOOT_S)
+        self.start_own(number)
 
     def start_alone(self, number: int) -> None:
         """Switch machine ``number`` on, and add ssi.alone in its boot menu."""
@@ -153,8 +157,7 @@ class Members(Tour, InstalledMembers):
             self.lab.machines[number].wait(PROMPT, BOOT_S)
         except Error:
             assert not self.lab.machines[number].running
-            self.switch_on(number, "own")
-            self.lab.machines[number].wait(PROMPT, BOOT_S)
+            self.start_own(number)
         assert self.server(NUMBERS) == 3 - number
         self.until("cluster -v", rf"^{number}: UP .* node$", BOOT_S, on=3)
 

@@ -85,10 +85,13 @@ class InstalledMembers(Walk):
         self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
         self.restart()
 
+    def wait_for_boot_server(self, on: int = 1) -> None:
+        """Wait until the init node answers a card: that asks for some seconds only, and the root may just have moved."""
+        self.until("onnode init ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S, on=on)
+
     def add_machine(self, number: int, *, failover: bool = False) -> None:
         """Start machine ``number`` from its card, and make it a node of a cluster with or without root ``failover``."""
-        # A card asks for some seconds only, and the root may just have moved.
-        self.until("onnode init ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S)
+        self.wait_for_boot_server()
         self.meet(number, self.command(number, "card"))
         self.add(number, failover=failover)
         self.lab.machines[number].wait(PROMPT, BOOT_S)
