@@ -191,6 +191,17 @@ def test_2_7_the_first_node_is_up_after_a_reboot(walk: Tour) -> None:
     walk.reached.add("2.7")
 
 
+def test_the_server_of_the_root_needs_no_further_disk_and_outlives_its_helpers(walk: Tour) -> None:
+    walk.needs("2.7")
+    assert not any("/home" in line for line in walk.lines("systemctl show --property RequiresMountsFor nfs-server"))
+    walk.ok("grep ^WantsMountsFor=/ /run/systemd/generator/nfs-server.service.d/order-with-mounts.conf")
+    start = "systemctl show --value --property InvocationID nfs-server"
+    walk.ok(f"before=$({start}) && systemctl kill nfs-mountd nfsdcld")
+    walk.until("systemctl show --value --property NRestarts nfs-mountd nfsdcld | xargs", r"^1 1$", BOOT_S)
+    walk.until("pgrep --count --exact 'rpc.mountd|nfsdcld'", r"^2$", BOOT_S)
+    walk.ok(f'systemctl is-active nfs-server && [ "$({start})" = "$before" ]')
+
+
 def test_the_server_of_the_root_does_not_start_without_inodes(walk: Tour) -> None:
     walk.needs("2.7")
     walk.ok("systemctl stop nfs-server && mount -t tmpfs -o nr_inodes=50 tmpfs /var/lib/nfs")

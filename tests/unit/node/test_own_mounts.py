@@ -173,3 +173,16 @@ def test_each_generator_of_systemd_reads_this_node_s_lines(name: str, tree: Path
     assert [line.split()[0] for line in output.splitlines()] == ["mine"]
     assert (tree / "units/openssi-node.target.wants/data.mount").readlink() == Path("../data.mount")
     assert (tree / "units/openssi-node.target.wants/nas.automount").is_symlink()
+
+
+def test_the_nfs_server_waits_for_the_disks_of_its_exports_but_starts_without_them(tree: Path) -> None:
+    generator = tree / "usr/lib/systemd/system-generators/nfs-server-generator"
+    order = tree / "units/nfs-server.service.d/order-with-mounts.conf"
+    for path in (generator, order):
+        path.parent.mkdir(parents=True, exist_ok=True)
+    generator.write_text(f"#!/bin/sh\necho RequiresMountsFor=/home >{order}\n")
+    generator.chmod(0o755)
+    (tree / "usr/lib/openssi/lines-here").symlink_to(NODE / "usr/lib/openssi/lines-here")
+    as_node(tree, 1, "init")
+    script(NODE / "etc/systemd/system-generators" / generator.name, tree, tree / "units")
+    assert order.read_text() == "WantsMountsFor=/home\n"
