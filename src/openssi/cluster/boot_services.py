@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -103,11 +104,13 @@ def _start_of_dnsmasq() -> str:
 def has_newer_settings(root: Path, started: str) -> bool:
     """Return True if the settings are newer than the start of dnsmasq, ``started``, as systemctl prints it: @SECONDS.
 
-    This also covers settings written by another node, or by an interrupted update.
+    This also covers settings written by another node, or by an interrupted update. A start in the future tells nothing: the clock was set back.
     """
     second = started.strip().removeprefix("@")
     paths = [path for path in (root / dhcp.CONFIGURATION, root / dhcp.ENVIRONMENT) if path.exists()]
-    return second.isdecimal() and any(path.stat().st_mtime >= int(second) for path in paths)
+    if not second.isdecimal():
+        return False
+    return int(second) > time.time() or any(path.stat().st_mtime >= int(second) for path in paths)
 
 
 def reload_commands(cluster: Cluster, *, restart: bool = False) -> list[list[str]]:

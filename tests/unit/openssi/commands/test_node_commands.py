@@ -242,6 +242,7 @@ def test_the_servers_restart_for_settings_that_an_update_before_this_one_wrote(t
     for path in (dhcp.CONFIGURATION, dhcp.ENVIRONMENT):
         os.utime(tree / path, (1000, 1000))
     assert not boot_services.has_newer_settings(tree, "@1001\n")
+    assert boot_services.has_newer_settings(tree, f"@{2**40}\n")  # the clock was set back since
     os.utime(tree / dhcp.CONFIGURATION, (1002, 1002))
     assert boot_services.has_newer_settings(tree, "@1001\n")
     assert not boot_services.has_newer_settings(tree, "\n")  # it does not run
