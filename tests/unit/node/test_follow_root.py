@@ -28,7 +28,8 @@ stop*) ! rm deaf 2>/dev/null ;;
 esac
 """
 _SERF = """#!/bin/sh
-if [ "$1" = members ]; then # node 1 gives its services up at the second look
+if [ "$1" = members ]; then # node 1 gives its services up at the second look that is answered
+    [ -e "$OPENSSI_ROOT/tried" ] || { : >"$OPENSSI_ROOT/tried"; exit 1; }
     [ -e "$OPENSSI_ROOT/looked" ] || member="node1 10.0.0.1:7946 alive role=init,node=1"
     [ ! -e "$OPENSSI_ROOT/told" ] || member="node2 10.0.0.2:7946 alive role=init,node=2"
     echo "$member" # an empty line for none, as serf does

@@ -21,7 +21,7 @@ def place(tmp_path: Path) -> Path:
     (tmp_path / "run/ssi/serf.json").write_text('{\n    "rpc_addr": "127.0.0.1:7373",\n    "rpc_auth": "key",\n}\n')
     (tmp_path / "run/ssi/role").write_text("init\n")
     programs = {
-        "serf": 'echo "$SERF_RPC_AUTH sees all"',
+        "serf": f'mkdir {tmp_path}/asked 2>/dev/null && exit 1; echo "$SERF_RPC_AUTH sees all"',  # not at first
         "systemd-run": 'while :; do case $1 in --*) shift ;; *) break ;; esac; done; "$@" >/dev/null 2>&1 &',
         "systemctl": f'echo "$*" >>{tmp_path}/calls',
         "record": f"until [ -e {tmp_path}/end ] || [ ! -d {tmp_path} ]; do sleep 0.1; done",
