@@ -193,7 +193,9 @@ def test_2_7_the_first_node_is_up_after_a_reboot(walk: Tour) -> None:
 
 def test_the_server_of_the_root_needs_no_further_disk_and_outlives_its_helpers(walk: Tour) -> None:
     walk.needs("2.7")
-    assert not any("/home" in line for line in walk.lines("systemctl show --property RequiresMountsFor nfs-server"))
+    assert not any(
+        "/home" in line for line in walk.lines("systemctl show --property RequiresMountsFor nfs-server | cat")
+    )
     walk.ok("grep ^WantsMountsFor=/ /run/systemd/generator/nfs-server.service.d/order-with-mounts.conf")
     start = "systemctl show --value --property InvocationID nfs-server"
     walk.ok(f"before=$({start}) && systemctl kill nfs-mountd nfsdcld")
