@@ -34,7 +34,7 @@ _ASK_VIEW = f"{ASK_LISTS}; cat /{MEMBERS} /{LAYER_SETTINGS} && crm_node -p"
 _QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c {shlex.quote(_ASK_VIEW)}"
 # By renames: an agent may read these files at any moment.
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
-_LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm /run/ssi/failover /run/ssi/layer.pid"
+_LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm -f /run/ssi/failover /run/ssi/layer.pid"
 
 MemberStep = tuple[int, list[str]]  # a node, and the command to run there
 
