@@ -198,19 +198,24 @@ def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool, force: 
     if not (root / DEFERRED).exists():
         return
     with failover_settings.lock_members(root, dry=dry):
-        hint = "--force restarts without them; for a lost member see README.hardmounts, Limits"
         try:
-            if settings := failover_settings.read_failover_settings(root):
-                update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
-                say(update.line if dry else "root failover gets its new settings")
-                hint = "the boot devices may differ now: mend it, and repeat the command before a member restarts"
-                force = False
-                if not dry:
-                    _write_boot_devices(update, say, warn)
+            if not (settings := failover_settings.read_failover_settings(root)):
+                return
+            update = plan_failover_update(configuration.load_cluster(root), settings, warn, dry=dry)
         except Error as problem:
-            if not force:
-                raise Error(f"new settings of root failover: {problem}", hint=hint) from None
-            warn(f"new settings of root failover: {problem}")
+            if force:
+                warn(f"new settings of root failover: {problem}")
+                return
+            hint = "--force restarts without them; for a lost member see README.hardmounts, Limits"
+            raise Error(f"new settings of root failover: {problem}", hint=hint) from None
+        say(update.line if dry else "root failover gets its new settings")
+        if dry:
+            return
+        try:
+            _write_boot_devices(update, say, warn)
+        except Error as problem:
+            hint = "the boot devices may differ now: mend it, and repeat the command before a member restarts"
+            raise Error(f"new settings of root failover: {problem}", hint=hint) from None
 
 
 def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
