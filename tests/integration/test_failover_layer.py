@@ -103,7 +103,7 @@ def test_a_new_library_gets_into_the_layer_whose_texts_stay(data: Path) -> None:
 
     def renew() -> tuple[list[str], bytes]:
         names, archives = failover_layer.renew_programs(Path("/"), layer, data)
-        return names, b"".join(map(failover_layer.pack_files, archives))
+        return names, failover_layer.pack_archives(archives)
 
     layer.write_bytes(pack())
     assert renew() == ([], pack())

@@ -263,7 +263,7 @@ def renew_layer(root: Path, *, dry: bool = False) -> str:
     if names and not dry:
         with configuration.lock_cluster(root):
             _, archives = failover_layer.renew_programs(root, root / LAYER)
-            layer = b"".join(map(failover_layer.pack_files, archives))
+            layer = failover_layer.pack_archives(archives)
             apply_changes(root, [FileChange(str(LAYER), layer)], Journal(root), lambda _: None)
     return "".join(names[:1]) + (f" and {len(names) - 1} more" if names[1:] else "")
 

@@ -37,13 +37,13 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
     further = read_with_libraries(root, names, platform)
     # In a boot image /sbin is a link to /bin. A directory would replace it, and the kernel would find no modprobe.
     own = {re.sub("^/sbin/", "/bin/", name): content for name, content in further.items() if name not in common}
-    return pack_files(common) + pack_files(own | {f"/{name}": text.encode() for name, text in texts.items()})
+    return pack_archives([common, own | {f"/{name}": text.encode() for name, text in texts.items()}])
 
 
 def renew_programs(root: Path, layer: Path, data: Path | None = None) -> tuple[list[str], list[dict[str, bytes]]]:
     """Return the paths of the programs and libraries that ``root`` has in another version than the file ``layer``, and its archives with those.
 
-    Each archive is for pack_files(). The texts stay, and so do further programs that are gone. Nothing is renewed in the layer of
+    They are for pack_archives(). The texts stay, and so do further programs that are gone. Nothing is renewed in the layer of
     another version of ``data``: our scripts would not fit its texts.
     """
     platform, data = host_architecture(), data or root / DATA
@@ -72,6 +72,11 @@ def read_common_files(root: Path, data: Path, platform: Architecture) -> dict[st
 def _read_scripts(data: Path) -> dict[str, bytes]:
     top = data / "layer"
     return {f"/{path.relative_to(top)}": path.read_bytes() for path in top.rglob("*") if path.is_file()}
+
+
+def pack_archives(archives: Iterable[Mapping[str, bytes]]) -> bytes:
+    """Return the layer of these ``archives``, each by pack_files()."""
+    return b"".join(map(pack_files, archives))
 
 
 def pack_files(contents: Mapping[str, bytes]) -> bytes:
