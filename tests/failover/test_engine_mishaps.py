@@ -64,7 +64,7 @@ def test_a_daemon_that_nobody_has_reaped_counts_as_dead(watch: Watch) -> None:
 
 def test_a_long_log_is_cut_and_goes_on(watch: Watch) -> None:
     third, log = watch.members.lab.machines[3], "/var/log/pacemaker/pacemaker.log"
-    ask_layer(third, f"seq 500000 >>{log}; echo")
+    ask_layer(third, f"seq 500000 >>{log}")
     wait_in_layer(third, f"grep -qx 500000 {log}.old")
     wait_in_layer(
         third, f"attrd_updater --name seen --update $$; grep -q seen {log} && ! find {log} -size +1000k | grep -q ."
@@ -100,14 +100,14 @@ def test_a_further_disk_that_the_new_server_lacks_does_not_keep_a_node_from_the_
     third.send("start exec 7>/written/held; echo '<5>HELD'; sleep 1d\n")
     third.wait(r"\] HELD", PATIENCE_S)
     (device,) = ask_layer(other, "basename $(readlink -f /sys/block/vdb/device)")
-    ask_layer(other, f"echo {device} >{VIRTIO_BLK}/unbind; echo")
+    ask_layer(other, f"echo {device} >{VIRTIO_BLK}/unbind")
     count = other.text.count(SERVES)
     type_in_layer(other, f"crm_resource --resource root --move --node node{number}")
     wait_for_more(other, SERVES, count)
     third.send("start echo | dd of=/alive conv=fsync && echo '<5>ALIVE'\n")
     third.wait(r"\] ALIVE", PATIENCE_S)
 
-    ask_layer(other, f"echo {device} >{VIRTIO_BLK}/bind; echo")
+    ask_layer(other, f"echo {device} >{VIRTIO_BLK}/bind")
     third.send("start until [ -e /written/held ]; do sleep 1; done; echo '<5>BACK'\n")
     third.wait(r"\] BACK", PATIENCE_S)
     watch.wait_for_all()

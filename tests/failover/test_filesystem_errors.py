@@ -83,7 +83,7 @@ def test_a_filesystem_with_an_open_file_is_unmounted_when_its_line_has_gone_and_
     table, export = f"/srv/root/{fstab.MOVED_LIST}", "/lib/failover/export 10.10.0.100"
     update = f"cp {table} /var/run/saved; true >{table}; {export}"
     again = f"flock /var/run/disks.lock /lib/failover/mount-disks; {moved_filesystems.SERVED}"
-    ask_layer(server, f"{update}; echo")
+    ask_layer(server, update)
     eventually(lambda: len(ask_layer(server, again)) == 1, "the end of the mount", every=1)
     server.send(f"start {FLOCK} --nonblock /held true; echo '<5>TRIED' $?\n")
     assert server.wait(r"\] TRIED (\d+)\s", PATIENCE_S)[1] == "1"

@@ -64,7 +64,7 @@ def test_the_node_that_is_left_takes_the_root_over_although_its_qdevice_has_cras
         def lose(machine: Machine) -> None:
             (other,) = set(members.lab.machines.values()) - {machine}
             again = "until /lib/failover/find-daemon corosync-qdevic >/dev/null; do sleep 1; done"
-            ask_layer(other, f"killall -KILL corosync-qdevice; sleep 1; {again}; echo")
+            ask_layer(other, f"killall -KILL corosync-qdevice; sleep 1; {again}")
             votes = "corosync-quorumtool -s | grep -c A,V,"
             eventually(
                 lambda: count_votes(debian) == 2 and ask_layer(other, votes) == ["2"], "the votes of both", every=2

@@ -56,7 +56,7 @@ def type_in_layer(machine: Machine, line: str) -> None:
 def ask_layer(machine: Machine, script: str) -> list[str]:
     """Return the lines that ``script`` prints in the HA layer."""
     machine.send(f"""start echo "<5>LISTED $(/in-layer sh -c {shlex.quote(script)} | tr '\\n' ,)."\n""")
-    return machine.wait(r"\] LISTED (.*),\.", PATIENCE_S)[1].split(",")
+    return machine.wait(r"\] LISTED (.*,|)\.", PATIENCE_S)[1].split(",")[:-1]
 
 
 def expect_no_reset(lab: Lab, seconds: float) -> None:

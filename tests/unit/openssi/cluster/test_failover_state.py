@@ -33,9 +33,10 @@ NO_SUCCESSOR = "no other node can take the root now"
 
 @dataclass
 class Engine:
-    """``device`` has corosync's flags for the witness, if there is one, unless node 2 has ``second_device``;
+    """``device`` has corosync's flags for the witness, if there is one; ``second_device`` those of node 2, if they differ.
 
-    ``second`` the attributes of node 2 in the XML of crm_mon, which has ``more``."""
+    ``second`` has the attributes of node 2 in the XML of crm_mon, which has ``more``.
+    """
 
     device: str = "A,V,NMW"
     second: str = 'online="true"'
