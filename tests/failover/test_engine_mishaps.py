@@ -7,13 +7,12 @@ from dataclasses import replace
 
 import pytest
 from support import package_chroot
-from support.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more
+from support.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more, wait_in_layer
 from support.member_watch import Watch
 from support.tools import needs
-from support.waiting import PATIENCE_S, eventually
+from support.waiting import PATIENCE_S
 
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SERVES
@@ -39,11 +38,6 @@ def watch(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         watch.wait_for_all()
         yield watch
         assert watch.resets == 0
-
-
-def wait_in_layer(machine: Machine, condition: str) -> None:
-    """Wait until the shell's ``condition`` holds in the HA layer of ``machine``."""
-    eventually(lambda: ask_layer(machine, f"{condition}; echo $?") == ["0"], condition, every=5)
 
 
 def test_the_guard_of_the_leases_survives_killall_sleep(watch: Watch) -> None:

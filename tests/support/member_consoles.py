@@ -59,6 +59,11 @@ def ask_layer(machine: Machine, script: str) -> list[str]:
     return machine.wait(r"\] LISTED (.*,|)\.", PATIENCE_S)[1].split(",")[:-1]
 
 
+def wait_in_layer(machine: Machine, condition: str) -> None:
+    """Wait until the shell's ``condition`` holds in the HA layer of ``machine``."""
+    eventually(lambda: ask_layer(machine, f"{condition}; echo $?") == ["0"], condition, every=5)
+
+
 def expect_no_reset(lab: Lab, seconds: float) -> None:
     """Fail if a machine is reset within ``seconds``."""
     end = time.monotonic() + seconds
