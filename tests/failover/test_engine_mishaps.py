@@ -87,6 +87,27 @@ def test_a_node_whose_start_has_failed_recovers_although_the_clocks_go_back(watc
     watch.move_root(number)
 
 
+def test_quiet_consoles_say_why_no_node_can_serve_the_root(watch: Watch) -> None:
+    lab = watch.members.lab
+    first, second, third = (lab.machines[number] for number in (1, 2, 3))
+    watch.move_root(1)
+    assert ask_layer(third, "/lib/failover/explain-wait") == []
+    # No command can be typed without a root: node 1 ends its standby when it has said why.
+    standby = "crm_attribute --node node1 --name standby --lifetime reboot --update"
+    said = "until dmesg | grep -q no.node.can.serve; do sleep 5; done"
+    count = second.text.count("is write-protected")
+    type_in_layer(second, "blockdev --setro /dev/vda")
+    second.send("start dmesg -n 4; echo '<2>QUIET'\n")
+    second.wait(r"\] QUIET", PATIENCE_S)
+    first.send(f"start /in-layer sh -c 'dmesg -n 4; {standby} on; {said}; dmesg -n 6; {standby} off'\n")
+    first.wait("no node can serve the root: node 1 is on standby, node 2 has failed to serve it", PATIENCE_S)
+    wait_for_more(second, "is write-protected", count)
+    first.wait(SERVES, PATIENCE_S)
+    for line in ("dmesg -n 6", "blockdev --setrw /dev/vda", "crm_resource --resource root --cleanup"):
+        type_in_layer(second, line)
+    watch.wait_for_all()
+
+
 def test_a_further_disk_that_the_new_server_lacks_does_not_keep_a_node_from_the_root(watch: Watch) -> None:
     lab = watch.members.lab
     number = 3 - find_server(lab)

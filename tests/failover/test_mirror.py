@@ -181,6 +181,19 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
     lost_server.check_root(replay_journal(members.disks[3 - last]), written)
 
 
+def test_the_witness_says_that_only_an_old_copy_is_left(project: Project, tmp_path: Path) -> None:
+    with open_members(project, tmp_path) as members:
+        lab = members.lab
+        first, second, third = (members.start(number) for number in members.numbers)
+        first.wait(EQUAL, PATIENCE_S)
+        break_disk(second)
+        first.wait("is old from now on", PATIENCE_S)
+        lab.machines.pop(1).kill()
+        third.wait("no node can serve the root: node 1 is down, node 2 has an old copy", PATIENCE_S)
+        members.start(1)
+        wait_for_writers(lab)
+
+
 def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_brain(
     project: Project, tmp_path: Path
 ) -> None:
