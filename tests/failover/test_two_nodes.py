@@ -16,6 +16,7 @@ from support.member_consoles import (
     wait_for_engine,
     wait_for_more,
     wait_for_writers,
+    wait_in_layer,
 )
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
@@ -84,6 +85,23 @@ def test_boards_decide_for_the_server_and_take_the_root_from_one_that_hangs(
         assert not server.running
         lab.machines[3 - first].wait("WRITTEN ", PATIENCE_S)
         lost_server.check_root(disk, switch_all_off(lab))
+
+
+def test_a_server_whose_pacemakerd_has_crashed_still_gives_the_root_away_in_order(
+    project: Project, debian: Chroot, tmp_path: Path
+) -> None:
+    settings = FailoverSettings(f"UUID={DISK}", token_ms=10000)
+    with Lab(tmp_path, tmp_path, nice=-10) as lab:
+        disk = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
+        first = join(small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk}), 1, 2)
+        server, other = lab.machines[first], lab.machines[3 - first]
+        type_in_layer(server, "killall -KILL pacemakerd")
+        wait_in_layer(server, "crmadmin --pacemakerd --quiet 2>&1 | grep -qx running")
+        assert SERVES not in other.text
+        type_in_layer(server, "/lib/failover/stop")
+        other.wait(SERVES, PATIENCE_S)
+        wait_for_writers(lab)
+        assert ASKS not in other.text and server.text.count("pacemakerd has crashed") == 1
 
 
 def test_a_reserved_disk_keeps_out_a_server_that_was_paused_and_a_kernel_that_stops_restarts(
