@@ -7,6 +7,7 @@ replaces it, which stays until every node that may use the file has booted again
 
 from __future__ import annotations
 
+import calendar
 import contextlib
 import os
 import time
@@ -144,14 +145,14 @@ def oldest_boot(
         if member is not None and member.state in LIVING:
             load = loads.get(number)
             oldest = min(oldest, now - load.uptime_s - _ROUNDING_S if load else 0.0)
+            if last is not None:  # the clock may be ahead after a boot of the init node
+                oldest = min(oldest, _seconds(last.when))
         elif last is not None and (last.new != DOWN or now - _seconds(last.when) < _GONE_S):
             return 0.0  # after a boot of the init node, nodes that were up all the time are not seen at once
     return oldest
 
 
 def _seconds(when: str) -> float:
-    import calendar  # only nodes that are down need it
-
     return calendar.timegm(time.strptime(when, "%Y-%m-%dT%H:%M:%SZ"))
 
 

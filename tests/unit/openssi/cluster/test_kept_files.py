@@ -92,6 +92,8 @@ def last(number: int, ago: float, state: str = DOWN) -> dict[int, Transition]:
             {2: load(2, 600)},
             0.0,
         ),  # the init node has just booted, and does not see it yet
+        ({2: up(2)}, last(2, 500, UP), {2: load(2, 600)}, NOW - 660),
+        ({2: up(2)}, last(2, 7700, UP), {2: load(2, 600)}, NOW - 7700),  # the clock is two hours ahead
         ({}, {}, {}, NOW),
     ],
 )
