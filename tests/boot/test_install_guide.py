@@ -218,6 +218,9 @@ def test_2_6_4_the_first_node_has_the_cvip_that_was_answered(walk: Tour) -> None
     walk.until(f"ip -4 address show dev {machines.CARD}", re.escape(f"{CVIP}/"), BOOT_S)
     assert f"CVIP {CVIP}: node 1 distributes" in walk.ok("cluster --cvip")
     assert CVIP in walk.ok("getent hosts $(clustername)")
+    walk.ok("systemctl kill --kill-whom=main openssi-cvip")
+    walk.until("systemctl show --value --property NRestarts openssi-cvip", r"^[1-9]", BOOT_S)
+    walk.until(f"ip -4 address show dev {machines.CARD}", re.escape(f"{CVIP}/"), BOOT_S)
     # Its daemon takes a tenth of each emulated machine.
     walk.ok("sed -i /^cvip/d /cluster/etc/cluster.toml && systemctl restart openssi-cvip")
 

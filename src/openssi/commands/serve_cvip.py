@@ -18,7 +18,7 @@ def _parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Serve the CVIP until SIGTERM, then withdraw it from this node; return at once if the cluster has none."""
+    """Serve the CVIP until SIGTERM, withdraw it from this node, and end by that signal; return at once if the cluster has none."""
     _parser().parse_args(argv)
     root = root_directory()
     number = configuration.require_node_number(root)
@@ -36,4 +36,6 @@ def main(argv: Sequence[str]) -> int:
         pass
     finally:
         node.withdraw()
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.raise_signal(signal.SIGTERM)
     return 0
