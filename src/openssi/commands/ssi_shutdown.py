@@ -193,11 +193,12 @@ def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int],
     switches, runs = failover_settings.awaits_restart(root), failover_settings.is_member(root)
     if switches and not runs and root_disk_boot.is_grub_in_place(root):
         raise Error(root_disk_boot.STILL_STARTS, hint="ssi-failover update; --force goes on")
-    old = [n.number for n in cluster.nodes if n.number in living and localboot.has_unfinished_update(cluster, n)]
+    old = [n for n in cluster.nodes if n.number in living and localboot.has_unfinished_update(cluster, n)]
     if old and (switches or (runs and failover_members.awaits_other_settings(root, first))):
-        raise Error(
-            f"node {old[0]}: the last update of its boot device did not finish", hint="ssi-ksync; --force goes on"
-        )
+        with failover_settings.lock_members(root):  # the update may still run, for a node that has just come up
+            if failed := [node.number for node in old if localboot.has_unfinished_update(cluster, node)]:
+                hint = "ssi-ksync; --force goes on"
+                raise Error(f"node {failed[0]}: the last update of its boot device did not finish", hint=hint)
 
 
 def plan_shutdown(

@@ -59,6 +59,17 @@ def test_root_failover_does_not_begin_or_end_with_an_old_boot_device(
     assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run", "--force") == 0
 
 
+def test_the_restart_waits_for_a_boot_device_that_is_being_written(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machines.use_failover()
+    (machines.root / "run/ssi/failover").unlink()
+    lock = machines.root / failover_settings.LOCK  # whoever gets it finds the update finished
+    assert not lock.exists()
+    monkeypatch.setattr(localboot, "has_unfinished_update", lambda *_: not lock.exists())
+    assert invoke(monkeypatch, ssi_shutdown, "-r") == 0
+
+
 def test_root_failover_does_not_begin_while_the_root_s_disk_can_start_a_machine(
     machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
