@@ -8,7 +8,15 @@ from contextlib import contextmanager
 
 import pytest
 from support import package_chroot
-from support.member_consoles import expect_no_reset, find_server, type_in_layer, wait_for_more, wait_for_writers
+from support.member_consoles import (
+    ask_layer,
+    expect_no_reset,
+    find_server,
+    type_in_layer,
+    wait_for_more,
+    wait_for_writers,
+)
+from support.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
@@ -42,19 +50,23 @@ HOGS = ("tail /dev/zero; sleep 5", "dd if=/dev/zero of=/large bs=1M count=30 con
 
 
 @pytest.fixture(scope="module")
-def lab(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Three members that write to the root."""
+def watch(project: Project, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watch]:
+    """Three members."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     directory = tmp_path_factory.mktemp("members")
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,))
     base = package_chroot.machine_base(project.root, project.cache)
     with chroot.Chroot(base) as session, Lab(directory, directory, nice=-10) as lab:
         disk = small_members.make_root(project, session.path, directory)
-        members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
-        for number in members.numbers:
-            members.start(number)
-        wait_for_writers(lab)
-        yield lab
+        yield Watch(small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk}))
+
+
+@pytest.fixture
+def lab(watch: Watch) -> Lab:
+    """Their machines, when all write to the root."""
+    watch.wait_for_all()
+    assert watch.resets == 0
+    return watch.members.lab
 
 
 @contextmanager
@@ -82,6 +94,18 @@ def test_no_call_fails_when_the_root_moves(lab: Lab) -> None:
             type_in_layer(third, "crm_resource --resource root --clear")
             wait_for_writers(lab)
     assert failures == []
+
+
+def test_no_call_fails_and_nobody_is_fenced_when_the_server_is_switched_off_in_order(lab: Lab) -> None:
+    third, fences = lab.machines[3], "crm_mon --one-shot --output-as=xml | grep -c '<fence_event'"
+    before = ask_layer(third, fences)
+    with churn(third) as failures:
+        server = lab.machines[number := find_server(lab)]
+        server.send("halt\n")
+        server.wait("reboot: Power down", PATIENCE_S)
+        lab.machines.pop(number).kill()
+        wait_for_writers(lab)
+    assert (failures, ask_layer(third, fences)) == ([], before)
 
 
 def test_a_server_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(lab: Lab) -> None:

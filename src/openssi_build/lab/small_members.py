@@ -37,7 +37,7 @@ _CARD = "ip address add 10.0.2.15/24 dev eth1\nip link set eth1 up\n"
 SERVES = "failover: the root is served from this node"
 # The first process on the root: it makes one file after the other, and says which are on the disk. The line "off" that is typed on one
 # node takes all down in the order of ssi-shutdown -h: first the engine everywhere, last the node that serves the root. "start COMMAND"
-# runs that on the root, in the background. Any other line is a command of the HA layer.
+# runs that on the root, in the background. "halt" ends this node alone, as systemd does. Any other line is a command of the HA layer.
 _INIT = r"""#!/bin/busybox sh
 export PATH=/bin
 number=$(cat /run/ssi/nodenum)
@@ -54,6 +54,7 @@ echo "<5>node $number: on the root" >/dev/kmsg
 while read -r line; do
     case $line in
     off) /in-layer crm_attribute --name maintenance-mode --update true && mkdir /off ;;
+    halt) : >/run/halt ;;
     start\ *) sh -c "${line#start }" </dev/null >/dev/kmsg 2>&1 & ;;
     *) /in-layer $line; echo "<5>$line: $?" >/dev/kmsg ;;
     esac
@@ -70,6 +71,12 @@ go_off() {
     done
     exec /in-layer sh -c '/lib/failover/end; exec poweroff -n -f' # without a sync, which would wait for the root
 }
+go_off_alone() {
+    for round in 1 2; do
+        for pid in $(/in-layer cat /sys/fs/cgroup/cgroup.procs); do [ $pid != 1 ] && [ -e /proc/$pid/exe ] && kill -KILL $pid; done 2>/dev/null
+    done
+    /in-layer sh -c '/lib/failover/end; poweroff -n -f'
+}
 # One node at a time has the lock, whoever gives it.
 while sleep $(cat /pause); do
     /lib/ld --library-path /lib /lib/flock /lock sh -c "
@@ -78,6 +85,7 @@ done &
 i=$(ls /written | sed -n "s/^$number-//p" | sort -n | tail -n 1)
 while :; do
     [ ! -d /off ] || go_off
+    [ ! -e /run/halt ] || go_off_alone
     i=$((i + 1))
     echo $i | dd of=/written/$number-$i conv=fsync 2>/dev/null && echo "<5>WRITTEN $number-$i." >/dev/kmsg
     sleep $(cat /pause)
