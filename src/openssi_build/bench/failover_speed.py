@@ -27,6 +27,7 @@ _WRITTEN = r"^\[ *([\d.]+)\] WRITTEN 3-"
 _EVERY_S = 0.1  # node 3 writes a file
 _MONITOR_S = 12  # until the server has noted the connections of its clients
 _MOVE = "crm_resource --resource root --move"
+_SETTLE = "until crm_mon -1 | grep -q Online.*node1.node2.node3 && crm_resource --wait; do sleep 2; done"
 _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
 
@@ -65,7 +66,7 @@ def bench_failover(project: Project) -> bool:
 
 
 def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Path, stack: ExitStack) -> list[BenchRow]:
-    """Return the rows of ``profile``: the power cut, and with the first one a move and what the layer needs."""
+    """Return the rows of ``profile``: the power cut, and with the first one a move, a power-off and what the layer needs."""
     lab = stack.enter_context(Lab(directory, directory, nice=-10))
     settings = FailoverSettings(
         f"UUID={small_members.DISK}",
@@ -90,14 +91,13 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     server = _start(members)
     rows = []
     if profile is PROFILES[0]:
-        lab.machines[3].send(f"{_MEMORY}\n")
-        used = int(lab.machines[3].wait(r"^(\d{8,})\s", _LIMIT_S)[1])
         rows += [
             BenchRow("image of the layer", (directory / "layer.img").stat().st_size / 1e6, "at most", 15, "MB", 1.0),
-            BenchRow("memory of the layer", used / 1e6, "at most", 220, "MB", 1.0),
+            BenchRow("memory of the layer, server", _read_memory(lab.machines[server]), "at most", 220, "MB", 1.0),
+            BenchRow("memory of the layer, witness", _read_memory(lab.machines[3]), "at most", 220, "MB", 1.0),
             BenchRow("move: programs wait", _move(members, server), "at most", 3.5, "s", 1.0),
+            BenchRow("power-off: programs wait", _switch_off(members, 3 - server), "at most", 3.5, "s", 1.0),
         ]
-        server = 3 - server
     served, more = _cut(members, server)
     return [
         *rows,
@@ -118,6 +118,12 @@ def _start(members: SmallMembers) -> int:
     return server
 
 
+def _read_memory(machine: Machine) -> float:
+    """Return the megabytes of the layer's processes."""
+    machine.send(f"{_MEMORY}\n")
+    return int(machine.wait(r"^(\d{8,})\s", _LIMIT_S)[1]) / 1e6
+
+
 def _move(members: SmallMembers, server: int) -> float:
     """Move the root from the node ``server``, and return the longest pause of node 3's writer, in seconds."""
     machine, other = members.lab.machines[3], members.lab.machines[3 - server]
@@ -128,7 +134,28 @@ def _move(members: SmallMembers, server: int) -> float:
     time.sleep(10)  # the engine is quiet again
     machine.send(f"{_MOVE.replace('--move', '--clear')}\n")
     machine.wait("--clear: 0", _LIMIT_S)  # until then the root cannot go back
-    written = [float(seconds) for seconds in re.findall(_WRITTEN, machine.text[begin:], re.MULTILINE)]
+    return _find_longest_pause(machine.text[begin:])
+
+
+def _switch_off(members: SmallMembers, server: int) -> float:
+    """Switch the node ``server`` off in order, and on again; return the longest pause of node 3's writer before that start, in seconds."""
+    machines = members.lab.machines
+    begin = len(machines[3].text)
+    _wait_for_writer(machines[3])
+    machines[server].send("halt\n")
+    machines[server].wait_end(_LIMIT_S)
+    for _ in range(2):  # the first file may have been open already
+        _wait_for_writer(machines[3])
+    pause = _find_longest_pause(machines[3].text[begin:])
+    machine = members.start(server)
+    machine.wait("WRITTEN ", _LIMIT_S)
+    machine.send(f"start /in-layer sh -c '{_SETTLE}'; echo '<5>SETTLED'\n")
+    machine.wait(r"\] SETTLED", _LIMIT_S)
+    return pause
+
+
+def _find_longest_pause(console: str) -> float:
+    written = [float(seconds) for seconds in re.findall(_WRITTEN, console, re.MULTILINE)]
     return max(after - before for before, after in itertools.pairwise(written))
 
 
