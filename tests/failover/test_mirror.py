@@ -11,6 +11,7 @@ import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import run_switch
 from support.member_consoles import (
+    ask_layer,
     find_server,
     switch_all_off,
     type_in_layer,
@@ -186,12 +187,17 @@ def test_the_witness_says_that_only_an_old_copy_is_left(project: Project, tmp_pa
         lab = members.lab
         first, second, third = (members.start(number) for number in members.numbers)
         first.wait(EQUAL, PATIENCE_S)
-        break_disk(second)
+        second.wait("WRITTEN ", PATIENCE_S)
+        rules = "for port in sport dport; do /usr/bin/ip rule {} ipproto 6 $port 7788 blackhole; done"
+        ask_layer(second, rules.format("add"))  # corosync still reaches it
         first.wait("is old from now on", PATIENCE_S)
         lab.machines.pop(1).kill()
         third.wait("no node can serve the root: node 1 is down, node 2 has an old copy", PATIENCE_S)
-        members.start(1)
+        assert small_members.SERVES not in second.text
+        first = members.start(1)
         wait_for_writers(lab)
+        ask_layer(second, rules.format("delete"))
+        first.wait(EQUAL, PATIENCE_S)
 
 
 def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_brain(
