@@ -13,6 +13,7 @@ from pathlib import Path
 from openssi.cluster import failover
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
+from openssi.initrd import codecs
 from openssi_build.bench.measure import BenchRow, print_rows
 from openssi_build.lab import disk_array, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab
@@ -93,8 +94,8 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     if profile is PROFILES[0]:
         rows += [
             BenchRow("image of the layer", (directory / "layer.img").stat().st_size / 1e6, "at most", 15, "MB", 1.0),
-            BenchRow("memory of the layer, server", _read_memory(lab.machines[server]), "at most", 220, "MB", 1.0),
-            BenchRow("memory of the layer, witness", _read_memory(lab.machines[3]), "at most", 220, "MB", 1.0),
+            BenchRow("memory of the layer, server", _read_memory(lab, server), "at most", 220, "MB", 1.0),
+            BenchRow("memory of the layer, witness", _read_memory(lab, 3), "at most", 220, "MB", 1.0),
             BenchRow("move: programs wait", _move(members, server), "at most", 3.5, "s", 1.0),
             BenchRow("power-off: programs wait", _switch_off(members, 3 - server), "at most", 3.5, "s", 1.0),
         ]
@@ -118,10 +119,13 @@ def _start(members: SmallMembers) -> int:
     return server
 
 
-def _read_memory(machine: Machine) -> float:
-    """Return the megabytes of the layer's processes."""
+def _read_memory(lab: Lab, number: int) -> float:
+    """Return the megabytes of the layer on node ``number``: its cgroup, and its files, which were unpacked before there was one."""
+    machine, layer = lab.machines[number], lab.directory / "layer.img"
+    segments = codecs.read_segments(layer.read_bytes(), layer.name)
+    unpacked = sum(len(entry.content) for segment in segments for entry in segment.entries)
     machine.send(f"{_MEMORY}\n")
-    return int(machine.wait(r"^(\d{8,})\s", _LIMIT_S)[1]) / 1e6
+    return (unpacked + int(machine.wait(r"^(\d{8,})\s", _LIMIT_S)[1])) / 1e6
 
 
 def _move(members: SmallMembers, server: int) -> float:
