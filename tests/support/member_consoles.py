@@ -9,10 +9,8 @@ from collections import Counter
 
 from openssi.core.qemu import Machine
 from openssi_build.lab.machines import Lab
-from openssi_build.lab.small_members import SERVES
+from openssi_build.lab.small_members import SERVES, SETTLED, ask_engine
 from support.waiting import PATIENCE_S, eventually
-
-SETTLED = "] SETTLED"
 
 
 def wait_for_writers(lab: Lab) -> None:
@@ -75,14 +73,6 @@ def expect_no_reset(lab: Lab, seconds: float) -> None:
 def wait_for_engine(machine: Machine, online: str) -> None:
     """Wait until the engine has the members ``online``, such as "node1 node2", and nothing left to do."""
     wait_for_more(machine, SETTLED, ask_engine(machine, online))
-
-
-def ask_engine(machine: Machine, online: str) -> int:
-    """Let ``machine`` print SETTLED when wait_for_engine() would return; return how often it has before."""
-    count = machine.text.count(SETTLED)
-    ready = f"crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
-    machine.send(f"""start /in-layer sh -c "until {ready}; do sleep 2; done"; echo '<5>SETTLED'\n""")
-    return count
 
 
 def switch_all_off(lab: Lab) -> set[str]:

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from openssi.core.qemu import Machine
-from openssi_build.lab.small_members import SmallMembers
-from support.member_consoles import SETTLED, ask_engine, find_server, is_alive, list_servers, type_in_layer
+from openssi_build.lab.small_members import SETTLED, SmallMembers, ask_engine
+from support.member_consoles import find_server, is_alive, list_servers, type_in_layer
 from support.waiting import eventually
 
 _FLOCK = "/lib/ld --library-path /lib /lib/flock"

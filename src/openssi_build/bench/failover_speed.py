@@ -28,7 +28,6 @@ _WRITTEN = r"^\[ *([\d.]+)\] WRITTEN 3-"
 _EVERY_S = 0.1  # node 3 writes a file
 _MONITOR_S = 12  # until the server has noted the connections of its clients
 _MOVE = "crm_resource --resource root --move"
-_SETTLE = "until crm_mon -1 | grep -q Online.*node1.node2.node3 && crm_resource --wait; do sleep 2; done"
 _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
 
@@ -153,8 +152,8 @@ def _switch_off(members: SmallMembers, server: int) -> float:
     pause = _find_longest_pause(machines[3].text[begin:])
     machine = members.start(server)
     machine.wait("WRITTEN ", _LIMIT_S)
-    machine.send(f"start /in-layer sh -c '{_SETTLE}'; echo '<5>SETTLED'\n")
-    machine.wait(r"\] SETTLED", _LIMIT_S)
+    small_members.ask_engine(machine, "node1 node2 node3")
+    machine.wait(re.escape(small_members.SETTLED), _LIMIT_S)
     return pause
 
 

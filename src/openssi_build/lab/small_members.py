@@ -35,6 +35,7 @@ SIZE_MIB = 64  # of that
 # The second card leads to the host; it is there before the engine starts.
 _CARD = "ip address add 10.0.2.15/24 dev eth1\nip link set eth1 up\n"
 SERVES = "failover: the root is served from this node"
+SETTLED = "] SETTLED"
 # The first process on the root: it makes one file after the other, and says which are on the disk. The line "off" that is typed on one
 # node takes all down in the order of ssi-shutdown -h: first the engine everywhere, last the node that serves the root. "start COMMAND"
 # runs that on the root, in the background. "halt" ends this node alone, as systemd does. Any other line is a command of the HA layer.
@@ -91,6 +92,17 @@ while :; do
     sleep $(cat /pause)
 done
 """
+
+
+def ask_engine(machine: Machine, online: str) -> int:
+    """Let ``machine`` print SETTLED when the engine has the members ``online``, such as "node1 node2", and nothing left to do.
+
+    Return how often it has before.
+    """
+    count = machine.text.count(SETTLED)
+    ready = f"crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
+    machine.send(f"""start /in-layer sh -c "until {ready}; do sleep 2; done"; echo '<5>SETTLED'\n""")
+    return count
 
 
 def list_nodes(roles: str) -> list[Node]:
