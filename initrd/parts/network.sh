@@ -182,7 +182,7 @@ use_answer() {
         [ -z "$mtu" ] || [ -n "$ssi_mtu" ] || set_mtu "$mtu"
     fi
     ! leads_to_the_cluster || return 0
-    ip addr flush dev "$interface"
+    ip -4 addr flush dev "$interface"
     return 1
 }
 
@@ -211,7 +211,8 @@ is_this_node() {
 }
 
 use_address() {
-    ip addr flush dev "$interface"
+    # The link-local address stays: as the init node this one sends router advertisements from it, for which iPXE would wait.
+    ip -4 addr flush dev "$interface"
     ip addr add "$1" broadcast + dev "$interface"
     [ -z "$2" ] || ip route add default via "${2%% *}" dev "$interface"
     address=$1

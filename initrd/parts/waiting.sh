@@ -22,7 +22,7 @@ wait_to_be_added() {
     read_parameters "$(cat /tmp/entry)"
     say "added as node $ssi_node"
     if [ "$ssi_vlan" != "$vlan" ]; then
-        ip addr flush dev "$interface"
+        ip -4 addr flush dev "$interface"
         bring_interconnect_up
     fi
     [ -z "$ssi_mtu" ] || set_mtu "$ssi_mtu"

@@ -61,6 +61,8 @@ def lose_the_server(
     assert other.wait(r"/proc/net/unix: (\d)", PATIENCE_S)[1] == "1"
     other.send("grep -q /run/systemd/journal /proc/1/mounts\n")  # the layer's log, in the place of journald's
     assert other.wait(r"journal /proc/1/mounts: (\d)", PATIENCE_S)[1] == "1"
+    other.send("grep -q ^fe80.*eth0 /proc/net/if_inet6\n")  # without it dnsmasq sends no router advertisement
+    assert other.wait(r"/if_inet6: (\d)", PATIENCE_S)[1] == "0"
     assert not re.search(r"this node cannot mount [^/]", other.text)
 
     # It comes back as an ordinary node, and finds what the others have written.

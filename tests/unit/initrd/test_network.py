@@ -27,9 +27,9 @@ wait
     [
         (
             "ssi.mac=52-54-00-00-00-02",
-            [*2 * ["52:54:00:00:00:99 on eth1 has the address 10.0.0.2"], "ip addr", "ip addr"],
+            [*2 * ["52:54:00:00:00:99 on eth1 has the address 10.0.0.2"], "ip -4", "ip addr"],
         ),
-        ("BOOTIF=01-52-54-00-00-00-02", ["ip addr", "ip addr"]),
+        ("BOOTIF=01-52-54-00-00-00-02", ["ip -4", "ip addr"]),
     ],
     ids=["disk", "network"],
 )
