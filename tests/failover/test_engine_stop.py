@@ -23,6 +23,7 @@ pytestmark = pytest.mark.boot
 WATCHDOG_S = 10
 STOP = 'start /in-layer /lib/failover/stop; echo "<5>STOPPED $?."\n'
 STOPPED = r"\] STOPPED (\d+)\."
+CRASH_BEFORE_SBD = "sed -i 's/^ *sbd -p/killall -ABRT corosync; &/' /lib/failover/start\n"
 
 
 @pytest.fixture(scope="module")
@@ -41,6 +42,12 @@ def lab(watch: Watch) -> Lab:
     """Their machines, when all take part."""
     watch.wait_for_all()
     return watch.members.lab
+
+
+def test_a_member_whose_corosync_ends_before_sbd_has_reached_it_is_reset(watch: Watch) -> None:
+    machine = watch.members.with_hook("crash", CRASH_BEFORE_SBD).start(3)
+    machine.wait_end(PATIENCE_S)
+    assert "corosync has ended" in machine.text and "the engine runs" not in machine.text
 
 
 def test_a_member_whose_corosync_has_crashed_says_so_before_its_reset(watch: Watch) -> None:
