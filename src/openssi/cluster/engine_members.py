@@ -35,6 +35,11 @@ _QUERY = f"[ ! -e /run/ssi/failover ] || {IN_LAYER} sh -c {shlex.quote(_ASK_VIEW
 # By renames: an agent may read these files at any moment.
 _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); do mv $file ${file%.next} || exit; done'
 _LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm -f /run/ssi/failover /run/ssi/layer.pid"
+# Corosync refuses while a member comes or goes, and the tool's status is 0 all the same.
+RELOAD = (
+    "for try in $(seq 120); do answer=$(corosync-cfgtool -R) || exit; "
+    "case $answer in *Done*) exit 0 ;; esac; sleep 1; done; false"
+)
 
 MemberStep = tuple[int, list[str]]  # a node, and the command to run there
 
@@ -148,7 +153,7 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
         note = f"corosync-cmapctl -g runtime.members.{number}.join_count >/var/run/removed.{number}; true"  # see list-joined
         yield from ((other, [IN_LAYER, "sh", "-c", note]) for other in staying)
     if target.keys() != running.voters:  # a reload takes the quorum from a node with ssi.alone
-        yield server, [IN_LAYER, "corosync-cfgtool", "-R"]
+        yield server, [IN_LAYER, "sh", "-c", RELOAD]
     yield server, [IN_LAYER, "cibadmin", "--delete-all", "--force", "--xpath", _stale_objects(texts)]
     for number in leaving:
         yield server, [IN_LAYER, "crm_node", "--force", "--remove", f"node{number}"]

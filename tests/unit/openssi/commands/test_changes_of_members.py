@@ -18,6 +18,7 @@ from openssi.cluster import (
     failover_update,
     localboot,
 )
+from openssi.cluster.engine_members import RELOAD
 from openssi.cluster.failover_settings import Copy
 from openssi.core import run
 from openssi.core.errors import Error
@@ -70,7 +71,7 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
     assert {lines for order, lines in engine.orders if "in-layer cibadmin" in order} == {table}
 
     engine.start("node1 node2 node3 node4")
-    engine.failing = "corosync-cfgtool"
+    engine.failing = RELOAD
     assert call(leave, monkeypatch) == 1
     assert (engine.root / "etc/clustertab").read_text() == table
     assert not (engine.root / engine_members.CHANGE).exists()
