@@ -138,7 +138,8 @@ class InstalledMembers(Walk):
         """Wait until the nodes ``ready`` take part and one of them is the init node; return its number."""
         on = max(ready)
         words = [rf"node {number}: (?:ready|serves the root)" for number in ready]
-        output = self.until("ssi-failover", r"[\s\S]*".join(words), BOOT_S, on=on)
+        served = r"\A(?=[\s\S]*node \d: serves the root)"  # all are ready during a move, too
+        output = self.until("ssi-failover", r"[\s\S]*".join([served, *words]), BOOT_S, on=on)
         number = int(re.findall(r"node (\d): serves the root", output)[0])
         self.until("cluster -v", rf"^{number}: UP .* init", BOOT_S, on=on)
         return number
