@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
 from support.faulty_switch import run_switch
-from support.member_consoles import ask_layer, find_server, switch_all_off, wait_for_engine
+from support.member_consoles import ask_layer, find_server, switch_all_off, wait_for_engine, wait_for_more
 from support.member_watch import Watch
 from support.partitions import MEETING_S
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
-from support.witness import read_qnetd_line, run_beside_witness
+from support.witness import run_beside_witness
 
 from openssi.cluster.failover_settings import FailoverSettings
-from openssi.cluster.witness_keys import WITNESS_KEYS
-from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
-from openssi_build.lab.small_members import SmallMembers
+from openssi_build.lab.small_members import SERVES, SmallMembers
+from openssi_build.lab.witness_host import ADDRESS, Qnetd
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
@@ -41,19 +38,14 @@ def count_votes(debian: Chroot) -> int:
 def run_witness(project: Project, directory: Path) -> Iterator[tuple[SmallMembers, Chroot, Callable[[], object]]]:
     """Yield two machines that are off, the system of their witness, and a function that ends that."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host="10.0.2.2")
+    settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host=ADDRESS)
     base = package_chroot.machine_base(project.root, project.cache)
     with Chroot(base) as debian, Lab(directory, directory, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, directory, small_members.NODES[:2])
         run_beside_witness(debian, "fetch 127.0.0.1")
-        shutil.copytree(debian.path / WITNESS_KEYS, directory / "root" / WITNESS_KEYS)
-        argv = debian.command(read_qnetd_line().split(), network=True)
-        witness = run.start_program(argv, log_to=directory / "witness")
-        try:
+        with closing(Qnetd(project.root, debian, directory)) as witness:
             members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
-            yield members, debian, partial(run.stop_program, witness)
-        finally:
-            run.stop_program(witness)
+            yield members, debian, witness.close
 
 
 def test_the_node_that_is_left_takes_the_root_over_although_its_qdevice_has_crashed_before(
@@ -108,6 +100,28 @@ def test_the_witness_chooses_one_of_two_nodes_that_run(project: Project, tmp_pat
         switch.cuts = [{1, 2}]
         stay_apart(2, resets)  # but not against the node that has the vote
 
+        written = switch_all_off(lab)
+    lost_server.check_root(members.disks[1], written)
+
+
+def test_a_server_that_loses_the_other_node_and_the_witness_is_reset_before_the_takeover(
+    project: Project, tmp_path: Path
+) -> None:
+    with run_witness(project, tmp_path) as (members, debian, _):
+        lab, watch = members.lab, Watch(members)
+        watch.wait_for_all()
+        watch.move_root(1)  # it would win a tie: node 2 has no vote until the witness misses it
+        watch.until(lambda: count_votes(debian) == 2, "the votes of both nodes")
+        watch.hold_locks()
+        server, other = lab.machines[1], lab.machines[2]
+        before = other.text.count(SERVES)
+        for card in ("outside", "inside"):
+            server.monitor("set_link", name=card, up=False)
+        eventually(lambda: not server.running or other.text.count(SERVES) > before, "a reset", every=0.2)
+        assert other.text.count(SERVES) == before
+        wait_for_more(other, SERVES, before)
+        watch.wait_for_all()
+        assert other.running
         written = switch_all_off(lab)
     lost_server.check_root(members.disks[1], written)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from openssi_build.lab.witness_host import read_qnetd_line
 from openssi_build.upstream.chroot import Chroot
 from support.tools import ROOT
 
@@ -22,12 +23,7 @@ def run_beside_witness(debian: Chroot, script: str) -> str:
     debian.copy_in(ROOT / "witness/openssi-witness", "/usr/sbin/openssi-witness")
     debian.copy_in(ROOT / "src/openssi", "/srv/openssi")
     debian.copy_in(ROOT / "tests/support/programs/fetch_keys.py", "/srv/fetch_keys.py")
-    status, out, err = debian.status(["sh", "-exc", _PRELUDE + script], env={"QNETD": read_qnetd_line()}, timeout=300)
+    env = {"QNETD": read_qnetd_line(ROOT)}
+    status, out, err = debian.status(["sh", "-exc", _PRELUDE + script], env=env, timeout=300)
     assert status == 0, (out + err).decode()
     return out.decode()
-
-
-def read_qnetd_line() -> str:
-    """Return the command line by which the package starts the daemon."""
-    unit = (ROOT / "witness/corosync-qnetd.service.d/openssi-witness.conf").read_text()
-    return unit.rpartition("ExecStart=")[2].splitlines()[0].replace(" $COROSYNC_QNETD_OPTIONS", "")

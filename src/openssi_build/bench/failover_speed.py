@@ -6,7 +6,7 @@ import itertools
 import re
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi.initrd import codecs
 from openssi_build.bench.measure import BenchRow, print_rows
-from openssi_build.lab import disk_array, mirrored_disks, small_members
+from openssi_build.lab import disk_array, mirrored_disks, small_members, witness_host
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import SERVES, SmallMembers
@@ -24,8 +24,9 @@ from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
 _LIMIT_S = 600
-_WRITTEN = r"^\[ *([\d.]+)\] WRITTEN 3-"
-_EVERY_S = 0.1  # node 3 writes a file
+_BAR_S = 20  # for three nodes with watchdogs and the default times
+_WRITTEN = r"^\[ *([\d.]+)\] WRITTEN "
+_EVERY_S = 0.1  # each node writes a file
 _MONITOR_S = 12  # until the server has noted the connections of its clients
 _MOVE = "crm_resource --resource root --move"
 _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
@@ -33,35 +34,39 @@ _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
 @dataclass(frozen=True)
 class _Profile:
-    """One way to lose the root's server: the settings, and the bar in seconds until another node serves it."""
+    """One way to lose the root's server: the settings, and the bar in seconds until another node serves it, if there is one."""
 
     name: str
-    bar_s: float
+    bar_s: float | None
     token_ms: int = FailoverSettings.token_ms
     watchdog_s: int = FailoverSettings.watchdog_s
     board: bool = False
     reserve_disk: bool = False
     copies: tuple[Copy, ...] = ()
+    witness_host: str = ""
 
 
 PROFILES = (
-    _Profile("power cut", 20),
+    _Profile("power cut", _BAR_S),
     _Profile("power cut, token-ms = 1000, watchdog-s = 3", 12, 1000, 3),
     _Profile("power cut, a management board", 8, board=True),
     _Profile("power cut, a reserved disk", 8, reserve_disk=True),
     _Profile("power cut, copies of the root", 23, copies=mirrored_disks.COPIES),
+    _Profile("power cut, two nodes and a witness outside", None, witness_host=witness_host.ADDRESS),
 )
 
 
 def bench_failover(project: Project) -> bool:
-    """Measure each profile in three machines, print the table, and return whether all bars are met."""
+    """Measure each profile in its machines, print the table, and return whether all bars are met."""
     rows = []
     packages = list_debian_depends(project.root, ["openssi-failover"])
-    with Chroot(project.chroot_base([*packages, "busybox-static", "open-iscsi", "sg3-utils"])) as debian:
+    with Chroot(
+        project.chroot_base([*packages, "busybox-static", "open-iscsi", "sg3-utils", *witness_host.PACKAGES])
+    ) as debian:
         for profile in PROFILES:
             with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name, ExitStack() as stack:
                 rows += _measure(project, debian, profile, Path(name), stack)
-    print_rows("root failover, three machines", rows)
+    print_rows("root failover", rows)
     return all(row.met for row in rows)
 
 
@@ -70,13 +75,15 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     lab = stack.enter_context(Lab(directory, directory, nice=-10))
     settings = FailoverSettings(
         f"UUID={small_members.DISK}",
-        (3,),
+        () if profile.witness_host else (3,),
         profile.token_ms,
         profile.watchdog_s,
         reserve_disk=profile.reserve_disk,
         copies=profile.copies,
+        witness_host=profile.witness_host,
     )
-    disk = small_members.make_root(project, debian.path, directory, pause_s=_EVERY_S)
+    nodes = small_members.list_nodes("ss" if profile.witness_host else "ssw")
+    disk = small_members.make_root(project, debian.path, directory, nodes, pause_s=_EVERY_S)
     disks = {1: disk, 2: disk}
     drivers = [*disk_array.prepare_login(directory / "root")] if profile.reserve_disk else []
     if profile.copies:
@@ -85,6 +92,10 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     boards = ""
     if profile.board:
         boards = stack.enter_context(PowerSwitch(lab.machines)).install(directory / "root", disks)
+    qnetd = None
+    if profile.witness_host:
+        witness_host.make_witness_keys(debian)
+        qnetd = stack.enter_context(closing(witness_host.Qnetd(project.root, debian, directory)))
     members = small_members.make_members(project, debian.path, settings, lab, disks, drivers, boards)
     if profile.reserve_disk:
         members = stack.enter_context(disk_array.run_disk_array(members))
@@ -99,9 +110,14 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
             BenchRow("power-off: programs wait", _switch_off(members, 3 - server), "at most", 3.5, "s", 1.0),
         ]
     served, more = _cut(members, server)
+    if qnetd:
+        rows.append(BenchRow("memory of a witness outside", qnetd.read_memory(), "at most", 20, "MB", 1.0))
+    if profile.bar_s:
+        rows.append(BenchRow(f"{profile.name}: served again", served, "at most", profile.bar_s, "s", 1.0))
+    else:
+        rows.append(BenchRow(f"{profile.name}: served again", served, "three nodes' bar", _BAR_S, "s"))
     return [
         *rows,
-        BenchRow(f"{profile.name}: served again", served, "at most", profile.bar_s, "s", 1.0),
         BenchRow(f"{profile.name}: programs go on after that", more, "at most", 3, "s", 1.0),
     ]
 
@@ -163,8 +179,9 @@ def _find_longest_pause(console: str) -> float:
 
 
 def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
-    """Cut the power of the node ``server``; return the seconds until another one serves the root, and from then until node 3 has written."""
-    writer, other = members.lab.machines[3], members.lab.machines[3 - server]
+    """Cut the power of the node ``server``; return the seconds until another one serves the root, and from then until a node has written."""
+    other = members.lab.machines[3 - server]
+    writer = members.lab.machines.get(3, other)
     time.sleep(_MONITOR_S)
     members.lab.machines[server].kill()
     begin = time.monotonic()
@@ -175,7 +192,7 @@ def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
 
 
 def _wait_for_writer(machine: Machine) -> None:
-    """Wait until node 3 has written a further file."""
+    """Wait until ``machine`` has written a further file."""
     old_length = len(machine.text)
     while not re.search(_WRITTEN, machine.text[old_length:], re.MULTILINE):
         time.sleep(0.02)
