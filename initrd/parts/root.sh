@@ -27,10 +27,11 @@ mount_shared_root() {
 }
 
 # Many nodes that start at once read their programs from one server: systemd would give up the console and services
-# after 90 s, though nothing is wrong.
+# after 90 s, though nothing is wrong. The same limit for its generators is fixed, and it would freeze then, as after a crash: nobody
+# could restart the node from afar, and a member of root failover would keep the root without running the init node's services.
 be_patient() {
     mkdir -p /run/systemd/system.conf.d
-    printf '[Manager]\nDefaultDeviceTimeoutSec=10min\nDefaultTimeoutStartSec=10min\n' \
+    printf '[Manager]\nDefaultDeviceTimeoutSec=10min\nDefaultTimeoutStartSec=10min\nCrashAction=reboot\n' \
         >/run/systemd/system.conf.d/openssi.conf
     # These have a limit of their own, and the boot would go on without them.
     for unit in binfmt journal-flush modules-load sysctl; do

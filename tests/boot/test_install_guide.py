@@ -419,9 +419,10 @@ def test_3_5_2_a_local_boot_device(walk: Tour) -> None:
     walk.until("ssi-status", r"^all is well", BOOT_S)
 
 
-def test_a_killed_node_is_down_and_comes_back_from_its_own_disk(walk: Tour) -> None:
+def test_a_node_whose_systemd_crashes_is_down_and_comes_back_from_its_own_disk(walk: Tour) -> None:
     walk.needs("3.5.2")
-    walk.lab.machines[2].kill()
+    walk.lab.machines[2].send("kill -ABRT 1\n")
+    walk.lab.machines[2].wait_end(BOOT_S)  # by a reset: to the others it is a power cut
     walk.one.wait(r"nodedown 2", BOOT_S)
     walk.one.send("\n")
     walk.until("cluster -v", r"^2: (?!UP)\w+", BOOT_S)
