@@ -20,9 +20,9 @@ from support.witness import run_beside_witness
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
-from openssi_build.lab.machines import Lab
+from openssi_build.lab.machines import HOST, Lab
 from openssi_build.lab.small_members import SERVES, SmallMembers
-from openssi_build.lab.witness_host import ADDRESS, Qnetd
+from openssi_build.lab.witness_host import Qnetd
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
@@ -38,7 +38,7 @@ def count_votes(debian: Chroot) -> int:
 def run_witness(project: Project, directory: Path) -> Iterator[tuple[SmallMembers, Chroot, Callable[[], object]]]:
     """Yield two machines that are off, the system of their witness, and a function that ends that."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host=ADDRESS)
+    settings = FailoverSettings(f"UUID={small_members.DISK}", token_ms=10000, watchdog_s=30, witness_host=HOST)
     base = package_chroot.machine_base(project.root, project.cache)
     with Chroot(base) as debian, Lab(directory, directory, nice=-10) as lab:
         disk = small_members.make_root(project, debian.path, directory, small_members.NODES[:2])

@@ -16,7 +16,7 @@ from openssi.core.qemu import Machine
 from openssi.initrd import codecs
 from openssi_build.bench.measure import BenchRow, print_rows
 from openssi_build.lab import disk_array, mirrored_disks, small_members, witness_host
-from openssi_build.lab.machines import Lab
+from openssi_build.lab.machines import HOST, Lab
 from openssi_build.lab.power_switch import PowerSwitch
 from openssi_build.lab.small_members import SERVES, SmallMembers
 from openssi_build.packages.depends import list_debian_depends
@@ -52,7 +52,7 @@ PROFILES = (
     _Profile("power cut, a management board", 8, board=True),
     _Profile("power cut, a reserved disk", 8, reserve_disk=True),
     _Profile("power cut, copies of the root", 23, copies=mirrored_disks.COPIES),
-    _Profile("power cut, two nodes and a witness outside", None, witness_host=witness_host.ADDRESS),
+    _Profile("power cut, two nodes and a witness outside", None, witness_host=HOST),
 )
 
 

@@ -10,7 +10,6 @@ from openssi.cluster.witness_keys import WITNESS_KEYS
 from openssi.core import run
 from openssi_build.upstream.chroot import Chroot
 
-ADDRESS = "10.0.2.2"  # of the host, for a machine
 PACKAGES = ("corosync-qdevice", "corosync-qnetd")
 _KEYS = f"""
 corosync-qdevice-net-certutil -i -c /etc/corosync/qnetd/nssdb/qnetd-cacert.crt
