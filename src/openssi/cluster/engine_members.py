@@ -37,7 +37,7 @@ _UNPACK = 'cd / && cpio -i -d -u && for file in $(find . -xdev -name "*.next"); 
 _LEAVE = "/lib/failover/stop || exit; /lib/failover/end; rm -f /run/ssi/failover /run/ssi/layer.pid"
 # Corosync refuses while a member comes or goes, and the tool's status is 0 all the same.
 RELOAD = (
-    "for try in $(seq 120); do answer=$(corosync-cfgtool -R) || exit; "
+    'for try in $(seq 120); do answer=$(corosync-cfgtool -R) || { echo "$answer" >&2; exit 1; }; '
     "case $answer in *Done*) exit 0 ;; esac; sleep 1; done; false"
 )
 

@@ -23,3 +23,8 @@ def test_a_refused_reload_is_repeated(busy_s: int, invalid: int, status: int, wa
     script = f"busy={busy_s} invalid={invalid}{_COROSYNC}{RELOAD.replace('corosync-', 'corosync_')}"
     result, output, _ = run.run_status(["sh", "-c", script])
     assert (result, int(output)) == (status, waited_s)
+
+
+def test_the_reason_why_the_file_is_rejected_is_printed() -> None:
+    script = f"corosync_cfgtool() {{ echo reason; return 1; }}; {RELOAD.replace('corosync-', 'corosync_')}"
+    assert run.run_status(["sh", "-c", script]) == (1, b"", b"reason\n")
