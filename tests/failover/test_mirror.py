@@ -19,6 +19,7 @@ from support.member_consoles import (
     wait_for_more,
     wait_for_writers,
 )
+from support.member_copies import replay_journal, wait_for_equal_copies
 from support.member_watch import Watch
 from support.partitions import play_partition
 from support.tools import needs
@@ -56,22 +57,6 @@ def cut_power(lab: Lab) -> None:
 def break_disk(machine: Machine) -> None:
     """Let the disk of ``machine`` answer each request with an error, until it is switched on again."""
     machine.monitor("human-monitor-command", **{"command-line": "drive_del disk"})
-
-
-def wait_for_equal_copies(lab: Lab) -> None:
-    """Wait until DRBD on the server says that both copies are complete."""
-    server = lab.machines[find_server(lab)]
-    count = server.text.count("] COMPLETE")
-    server.send("start until grep -q UpToDate/UpToDate /proc/drbd; do sleep 1; done; echo '<5>COMPLETE'\n")
-    wait_for_more(server, "] COMPLETE", count)
-
-
-def replay_journal(disk: Path) -> Path:
-    """Return the filesystem on the ``disk`` of a node that went off before the other one had unmounted it."""
-    filesystem = disk.with_suffix(".ext4")
-    filesystem.write_bytes(disk.read_bytes()[MIB : (1 + SIZE_MIB) * MIB])
-    assert run.run_status(["e2fsck", "-f", "-y", filesystem])[0] <= 1
-    return filesystem
 
 
 @contextmanager

@@ -8,20 +8,23 @@ from __future__ import annotations
 import contextlib
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.member_consoles import find_server, switch_all_off
+from support import append_log, lost_server, package_chroot
+from support.member_consoles import find_server, list_written, read_consoles, switch_all_off
+from support.member_copies import replay_journal, wait_for_equal_copies
 from support.member_watch import Watch
 from support.tools import needs
 
+from openssi.cluster.failover import MIRROR_DRIVER
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
-from openssi_build.lab import small_members
-from openssi_build.lab.machines import Lab
+from openssi_build.lab import mirrored_disks, small_members, witness_host
+from openssi_build.lab.machines import HOST, Lab
+from openssi_build.lab.small_members import MIB, SmallMembers
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
@@ -36,6 +39,15 @@ def cut_link(machine: Machine) -> None:
     machine.monitor("set_link", name="inside", up=False)
 
 
+def cut_witness(machine: Machine) -> None:
+    machine.monitor("set_link", name="outside", up=False)
+
+
+def cut_link_and_witness(machine: Machine) -> None:
+    cut_link(machine)
+    cut_witness(machine)
+
+
 def stop_engine(machine: Machine) -> None:
     """Stop corosync, as if the node hung: its watchdog must end it."""
     machine.send("killall -STOP corosync\n")
@@ -47,44 +59,76 @@ def slow_disk(machine: Machine) -> None:
     machine.monitor("block_set_io_throttle", device="disk", iops=2, **limits)
 
 
-def mend(machine: Machine) -> None:
-    """Connect ``machine`` again, let its engine go on, and give it a fast disk."""
+def mend(members: SmallMembers, number: int) -> None:
+    """Connect node ``number`` again, let its engine go on, and give it a fast disk."""
+    machine = members.lab.machines[number]
     machine.send("killall -CONT corosync\n")
     machine.monitor("set_link", name="inside", up=True)
-    if machine.name != "node3":
+    if members.outside:
+        machine.monitor("set_link", name="outside", up=True)
+    if number in members.disks:
         limits = dict.fromkeys(("bps", "bps_rd", "bps_wr", "iops", "iops_rd", "iops_wr"), 0)
         machine.monitor("block_set_io_throttle", device="disk", **limits)
 
 
-LOSSES: tuple[Callable[[Machine], None], ...] = (cut_power, cut_link, stop_engine, slow_disk)
+def list_losses(members: SmallMembers, number: int) -> list[Callable[[Machine], None]]:
+    """Return what can befall node ``number``."""
+    outside = [cut_witness, cut_link_and_witness] if members.outside else []
+    return [cut_power, cut_link, stop_engine, *([slow_disk] if number in members.disks else []), *outside]
+
+
+@pytest.fixture(params=["shared_disk", "copies_and_witness_host"])
+def members(project: Project, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[SmallMembers]:
+    """Three members with a shared disk, or two with copies of the root and a witness outside; both with the default times."""
+    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
+    base, device = package_chroot.machine_base(project.root, project.cache), f"UUID={small_members.DISK}"
+    with chroot.Chroot(base) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
+        if request.param == "shared_disk":
+            disk = small_members.make_root(project, debian.path, tmp_path)
+            settings = FailoverSettings(device, (3,))
+            yield small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
+            return
+        content = small_members.make_root(project, debian.path, tmp_path, small_members.list_nodes("ss"))
+        disks = mirrored_disks.make_mirrored_disks(debian, tmp_path, content)
+        settings = FailoverSettings(device, copies=mirrored_disks.COPIES, witness_host=HOST)
+        witness_host.make_witness_keys(debian)
+        with contextlib.closing(witness_host.Qnetd(project.root, debian, tmp_path)):
+            yield small_members.make_members(project, debian.path, settings, lab, disks, [MIRROR_DRIVER])
 
 
 def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
-    project: Project, root: Path, cache: Path, tmp_path: Path, pytestconfig: pytest.Config
+    members: SmallMembers, pytestconfig: pytest.Config
 ) -> None:
-    needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
-    settings = FailoverSettings(f"UUID={small_members.DISK}", (3,))
     times, seed = (pytestconfig.getoption(name) for name in ("--losses", "--seed"))
-    with chroot.Chroot(package_chroot.machine_base(root, cache)) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
-        disk = small_members.make_root(project, session.path, tmp_path)
-        members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
-        watch = Watch(members)
-        watch.wait_for_writers()
-        for number in range(seed, seed + times):
-            chance = random.Random(number)
-            watch.hold_locks()
-            server = find_server(lab)
-            victim = chance.choice([server, server, server, 3 - server, 3])
-            loss = chance.choice(LOSSES[: 4 if victim != 3 else 3])
-            time.sleep(chance.uniform(0, 5))
-            print(f"seed {number}: {loss.__name__} of node {victim}, node {server} serves the root", flush=True)
-            machine = lab.machines[victim]
-            loss(machine)
-            # Long enough for a takeover, or not.
-            watch.pass_time(chance.uniform(1, 60))
-            with contextlib.suppress(Error):  # it has ended
-                mend(lab.machines[victim])
-            watch.wait_for_writers()
-        written = switch_all_off(lab)
-        print(f"{times} losses, {len(written)} files written", flush=True)
-    lost_server.check_root(disk, written)
+    lab, watch, count = members.lab, Watch(members), len(members.numbers)
+    mirrored = members.disks[1] != members.disks[2]
+    watch.wait_for_writers(count)
+    for number in range(seed, seed + times):
+        chance = random.Random(number)
+        for machine in set(lab.machines.values()) - set(watch.locks):
+            append_log.start_appending(machine)
+        watch.hold_locks()
+        server = find_server(lab)
+        victim = chance.choice([server, server, *members.numbers])
+        loss = chance.choice(list_losses(members, victim))
+        time.sleep(chance.uniform(0, 5))
+        print(f"seed {number}: {loss.__name__} of node {victim}, node {server} serves the root", flush=True)
+        loss(lab.machines[victim])
+        # Long enough for a takeover, or not.
+        watch.pass_time(chance.uniform(1, 60))
+        with contextlib.suppress(Error):  # it has ended
+            mend(members, victim)
+        watch.wait_for_writers(count)
+    if mirrored:
+        watch.wait_for_all()
+        wait_for_equal_copies(lab)
+    on_both = list_written(lab)
+    last = find_server(lab)
+    written = switch_all_off(lab)
+    filesystem = f"{members.disks[last]}?offset={MIB if mirrored else 0}"
+    lost_server.check_root(filesystem, written)
+    if mirrored:
+        lost_server.check_root(replay_journal(members.disks[3 - last]), set(on_both))
+    entries = append_log.check_log(filesystem, read_consoles(lab))
+    assert entries
+    print(f"{times} losses, {watch.resets} resets, {len(written)} files written, appended: {dict(entries)}", flush=True)

@@ -121,7 +121,7 @@ def _open_silent_connection(client: Machine, number: int, server: Machine) -> No
 def check_root(filesystem: Path | str, written: set[str], directory: str = "/written") -> None:
     """Fail unless the ``filesystem`` (IMAGE or IMAGE?offset=BYTES) is clean and has all that was ``written``, in ``directory``."""
     run.run(["e2fsck", "-f", "-n", filesystem])
-    kept = run.output(["debugfs", "-R", f"ls -p {directory}", filesystem]).decode()
-    sizes = dict(re.findall(r"/([^/]+)/(\d+)/$", kept, re.MULTILINE))
-    # File N-I has the line I.
-    assert {name for name in written if sizes.get(name) != str(len(name.partition("-")[2]) + 1)} == set()
+    commands = "".join(f"cat {Path(directory, name)}\n" for name in written)
+    output = run.output(["debugfs", "-f", "-", filesystem], input=commands.encode()).decode(errors="replace")
+    # debugfs repeats each command. File N-I has the line I.
+    assert written - {name for name, _ in re.findall(r"/(\d-(\d+))\n\2\n(?=debugfs: |\Z)", output)} == set()

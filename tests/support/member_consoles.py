@@ -75,6 +75,16 @@ def wait_for_engine(machine: Machine, online: str) -> None:
     wait_for_more(machine, SETTLED, ask_engine(machine, online))
 
 
+def read_consoles(lab: Lab) -> str:
+    """Return what the machines have printed, since their first start."""
+    return "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
+
+
+def list_written(lab: Lab) -> list[str]:
+    """Return the files that the machines have reported as written."""
+    return re.findall(r"WRITTEN (\d-\d+)\.", read_consoles(lab))
+
+
 def switch_all_off(lab: Lab) -> set[str]:
     """Take the cluster down in order, and return the files that its machines have ever reported as written."""
     alive = [machine for machine in lab.machines.values() if is_alive(machine)]
@@ -83,9 +93,8 @@ def switch_all_off(lab: Lab) -> set[str]:
         machine.wait_end(PATIENCE_S)
     reset = [machine.log for machine in alive if "reboot: Power down" not in machine.text]
     assert not reset, "reset while the cluster went down"
-    logs = "".join(path.read_text(errors="replace") for path in lab.directory.glob("node*.log"))
-    assert "THE LOCK WAS GIVEN TWICE" not in logs
-    written = Counter(re.findall(r"WRITTEN (\d-\d+)\.", logs))
+    assert "THE LOCK WAS GIVEN TWICE" not in read_consoles(lab)
+    written = Counter(list_written(lab))
     # A node that restarts goes on after its last file on the root.
     assert not [name for name, count in written.items() if count > 1], "lost, and written again"
     return set(written)

@@ -11,10 +11,8 @@ from openssi_build.lab.small_members import SETTLED, SmallMembers, ask_engine
 from support.member_consoles import find_server, is_alive, list_servers, type_in_layer
 from support.waiting import eventually
 
-_FLOCK = "/lib/ld --library-path /lib /lib/flock"
-_TRY_LOCKS = (
-    f'while sleep 1; do for file in /held-*; do {_FLOCK} -n $file rm $file && echo "<5>FREE $file."; done; done'
-)
+FLOCK = "/lib/ld --library-path /lib /lib/flock"
+_TRY_LOCKS = f'while sleep 1; do for file in /held-*; do {FLOCK} -n $file rm $file && echo "<5>FREE $file."; done; done'
 
 
 @dataclass
@@ -46,7 +44,7 @@ class Watch:
         """Let each machine lock a file for the rest of its life, and try those of the others."""
         for machine in set(self.members.lab.machines.values()) - set(self.locks):
             file = self.locks[machine] = f"/held-{len(self.locks)}"
-            machine.send(f"start exec 7>/{machine.name}; {_FLOCK} 7 && mv /{machine.name} {file} && ")
+            machine.send(f"start exec 7>/{machine.name}; {FLOCK} 7 && mv /{machine.name} {file} && ")
             machine.send(f"echo '<5>HOLDS' && {_TRY_LOCKS}\n")
         self.until(lambda: all("] HOLDS" in each.text for each in self.locks if is_alive(each)), "a lock of each node")
 
