@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from support.tools import ROOT, needs
 from openssi_build.upstream.chroot import Chroot
 
 AGENT = ROOT / "failover/layer/usr/sbin/fence_power"
+TRIAL = "usr/lib/openssi/beside-busybox"
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +23,8 @@ def debian(root: Path, cache: Path) -> Iterator[Chroot]:
     needs("mmdebstrap")
     with Chroot(package_chroot.machine_base(root, cache)) as session:
         session.copy_in(AGENT, "/fence_power")
+        (session.path / TRIAL).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / "failover/system" / TRIAL, session.path / TRIAL)
         yield session
 
 
@@ -72,3 +76,24 @@ def test_a_node_that_cannot_be_switched_on_again_is_fenced_and_named(debian: Chr
     (debian.path / "etc/failover.power").write_text("2 command /switch\n")
     status, _, errors = debian.status(["busybox", "sh", "/fence_power", "reboot", "2"])
     assert status == 0 and b"node 2: stays off" in errors
+
+
+@pytest.mark.parametrize(
+    ("text", "works"),
+    [
+        ('#!/bin/sh\n[ "$*" = "status 2" ] && ip link >/dev/null && echo ON | tr A-Z a-z\n', True),
+        ("#!/bin/bash\necho on\n", False),
+        ("#!/bin/sh\nperl -le 'print q(on)'\n", False),
+        ("#!/bin/sh\n. /etc/os-release; echo on\n", False),
+    ],
+)
+def test_a_command_that_needs_the_root_fails_its_trial_on_the_root(debian: Chroot, text: str, works: bool) -> None:
+    program, boards = debian.path / "switch", debian.path / "cluster/etc/failover-power"
+    program.write_text(text)
+    program.chmod(0o755)
+    boards.parent.mkdir(parents=True, exist_ok=True)
+    boards.write_text("2 command /switch\n")
+    (debian.path / "etc/failover.power").unlink(missing_ok=True)
+    status, output, errors = debian.status(["sh", "/fence_power", "status", "2"])
+    assert (status, output) == ((0, b"on\n") if works else (1, b"")), errors
+    assert works or b"busybox's commands alone" in errors

@@ -359,7 +359,8 @@ def pack_secrets(root: Path) -> bytes:
         entries.append(cpio.file_entry(power_control.IN_IMAGE, "".join(board.line for board in boards).encode(), 0o400))
     for program in sorted({board.words[0] for board in boards if board.kind == "command"}):
         # It may have a password, too.
-        entries.append(cpio.file_entry(program.strip("/"), _read_program(root / program.strip("/")), 0o500))
+        name = failover_layer.path_in_image(program).strip("/")
+        entries.append(cpio.file_entry(name, _read_program(root / program.strip("/")), 0o500))
     if login := disk_login.read_login_script(root):
         entries.append(cpio.file_entry(disk_login.IN_IMAGE, login, 0o400))
     for file in sorted((root / WITNESS_KEYS).glob("*")):

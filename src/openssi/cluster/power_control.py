@@ -57,6 +57,8 @@ def read_boards(root: Path) -> list[Board]:
             raise Error(
                 f"{path}:{at}: {words[0]}: expected an IPv4 address: no name can be asked for while there is no root"
             )
+        if kind == "command" and not words[0].startswith("/"):
+            raise Error(f"{path}:{at}: {words[0]}: expected an absolute path")
         # Without a scheme, curl would send the password unencrypted.
         if kind in _PROGRAMS and words[0].startswith("http") != (kind == "redfish"):
             raise Error(

@@ -35,9 +35,16 @@ def pack_layer(root: Path, texts: Mapping[str, str], data: Path | None = None, p
         for name in _find_files(root, program, program, run.missing_program(Path(program).name).hint)
     ]
     further = read_with_libraries(root, names, platform)
-    # In a boot image /sbin is a link to /bin. A directory would replace it, and the kernel would find no modprobe.
-    own = {re.sub("^/sbin/", "/bin/", name): content for name, content in further.items() if name not in common}
+    own = {path_in_image(name): content for name, content in further.items() if name not in common}
     return pack_archives([common, own | {f"/{name}": text.encode() for name, text in texts.items()}])
+
+
+def path_in_image(path: str) -> str:
+    """Return where a boot image has the file with the absolute ``path``.
+
+    Its /sbin is a link to /bin. A directory would replace that, and the kernel would find no modprobe.
+    """
+    return re.sub("^/sbin/", "/bin/", path)
 
 
 def renew_programs(root: Path, layer: Path, data: Path | None = None) -> tuple[list[str], list[dict[str, bytes]]]:

@@ -50,6 +50,7 @@ def test_each_line_names_a_board_and_the_program_that_switches_it(tmp_path: Path
         ("1 redfish https://board1/redfish/v1/Systems/1 admin secret\n", "expected an IPv4 address"),
         ("1 redfish 10.9.0.1/redfish/v1/Systems/1 admin secret\n", "expected https://"),
         ("1 ipmi https://10.9.0.1 admin secret\n", r"expected ADDRESS\[:PORT"),
+        ("1 command switch\n", ":1: switch: expected an absolute path"),
         ("earth command /bin/switch\n", "earth: expected the number"),
         ("1 command /a\n1 command /b\n", ":2: 1: expected the number of a node, once each"),
     ],
@@ -86,3 +87,11 @@ def test_the_engine_asks_a_board_before_it_waits_for_the_watchdog_and_gets_the_p
         assert ("etc/failover.power" in secrets) == bool(text)
         assert ("usr/local/sbin/switch" in secrets) == bool(text), "it may have a password"
     assert keys[0] == keys[1], "the members that run have the key already"
+
+
+def test_a_command_in_sbin_leaves_the_link_by_which_the_kernel_finds_modprobe(tmp_path: Path) -> None:
+    (tmp_path / "sbin").mkdir()
+    (tmp_path / "sbin/switch").write_text("#!/bin/sh\n")
+    write_boards(tmp_path, "2 command /sbin/switch\n")
+    (segment,) = codecs.read_segments(failover.pack_secrets(tmp_path), "key")
+    assert [entry.name for entry in segment.entries if "bin" in entry.name] == ["bin", "bin/switch"]
