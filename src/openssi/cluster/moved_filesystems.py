@@ -31,6 +31,8 @@ UNUSABLE = (
     'elif [ "$(blockdev --getro "$device")" = 1 ]; then echo "$name is write-protected"; fi; done; '
     '/usr/sbin/fence_disk status; [ $? != 1 ] || echo "has no key for the reserved disk until it restarts"'
 )
+# busybox would hand these to the kernel, which then refuses the mount.
+_USERSPACE_OPTION = re.compile(r"([xX]-|node=|comment=).*|chard|defaults|auto|nofail|_netdev|(no)?(users?|owner|group)")
 _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")
 
 
@@ -136,13 +138,12 @@ def format_list(entries: Sequence[FstabEntry]) -> str:
 
 
 def _mount_options(entry: FstabEntry) -> list[str]:
-    others = ("x-", "node=", "chard", "defaults", "nofail", "_netdev")
     # A disk with errors is not written to any more; the root stays.
     return [
         "rw",
         "noatime",
         "errors=remount-ro",
-        *(option for option in entry.options if not option.startswith(others)),
+        *(option for option in entry.options if not _USERSPACE_OPTION.fullmatch(option)),
     ]
 
 

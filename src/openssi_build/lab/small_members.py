@@ -155,7 +155,7 @@ def make_root(
     points = ["/written"] if further else []
     (top / derived_files.EXPORTS).write_text(derived_files.exports_text(configuration.load_cluster(top), points))
     if further:
-        line = FstabEntry(further_device, "/written", "ext4", ("nodev", "chard", "x-ssi.node=1:2"))
+        line = FstabEntry(further_device, "/written", "ext4", ("auto", "nodev", "chard", "x-ssi.node=1:2"))
         (top / fstab.MOVED_LIST).write_text(moved_filesystems.format_list([line]))
         run.run(["mke2fs", "-q", "-t", "ext4", "-U", FURTHER.removeprefix("UUID="), further, "16M"])
     image = directory / "root.img"

@@ -119,3 +119,9 @@ def test_a_filesystem_that_is_not_served_as_listed_is_named(
     answers = {2: [f"/srv/root{line}" for line in served]}
     monkeypatch.setattr(remote_commands, "ask_node", lambda number, _, timeout: answers[number])
     assert [line.split(": ")[1] for line in moved_filesystems.list_filesystem_problems(cluster, 2)] == problems
+
+
+def test_the_layer_gets_no_option_that_is_for_the_mount_program_of_util_linux() -> None:
+    options = "auto,nouser,users,noowner,group,comment=a,X-mount.mkdir,auto_da_alloc,user_xattr,chard"
+    text = moved_filesystems.format_list(fstab.parse_fstab(f"UUID=d /srv ext4 {options} 0 2"))
+    assert " rw,noatime,errors=remount-ro,auto_da_alloc,user_xattr " in text
