@@ -9,11 +9,20 @@ from pathlib import Path
 
 import pytest
 from support import lost_server, package_chroot
-from support.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_engine, wait_for_writers
+from support.member_consoles import (
+    ask_layer,
+    find_server,
+    switch_all_off,
+    type_in_layer,
+    wait_for_engine,
+    wait_for_writers,
+    wait_in_layer,
+)
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
 from openssi.cluster import configuration, engine_members, failover_settings
+from openssi.cluster.failover_engine import standby_command
 from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, FailoverSettings
 from openssi.core import files, run
 from openssi_build.lab import small_members
@@ -83,6 +92,14 @@ def test_members_are_replaced_without_a_pause_and_the_new_ones_do_their_part(pro
         assert query_lists(lab).count("node4") == 2
         change_members(lab, stages, 0, 0, "node1 node2 node3")
         assert [query_lists(lab).count(name) for name in ("node3", "node4")] == [2, 0]
+
+        # So is a removal: the standby that it leaves ends as any other.
+        change_members(lab, stages, 0, 1, "node1 node2 node3", until="--wait")
+        change_members(lab, stages, 0, 0, "node1 node2 node3")
+        wait_in_layer(one, "crm_mon -1 | grep -q node3:.standby")
+        assert ask_layer(one, "cibadmin --query --scope nodes | grep -c standby") == ["0"]
+        type_in_layer(one, shlex.join(standby_command(3, False)[1:]))
+        wait_for_engine(one, "node1 node2 node3")
 
         change_members(lab, stages, 0, 1, "node1 node2 node3")
         change_members(lab, stages, 0, 1, "node1 node2")  # as after an interruption

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from xml.etree import ElementTree
 
 from openssi.cluster import remote_commands
+from openssi.cluster.failover_engine import standby_command
 from openssi.cluster.failover_settings import CIB, IN_LAYER, LAYER_SETTINGS, MEMBERS, OFF_HINT, SETTINGS
 from openssi.core.errors import Error
 from openssi.initrd import codecs, cpio
@@ -139,7 +140,8 @@ def _parse_configuration(texts: Mapping[str, str]) -> ElementTree.Element:
 def plan_member_change(running: EngineView, texts: Mapping[str, str], server: int) -> Iterator[MemberStep]:
     """Yield the steps that give the ``running`` engine the members and boards of ``texts``; the node ``server`` stays one, and CHANGE exists.
 
-    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one, or undoes it.
+    Each step can be repeated, and the view of ``server`` changes with the last one: the next plan finishes an interrupted one, or undoes it
+    but for the standby of a member that was to leave.
     """
     target = parse_engine_view(texts[MEMBERS]).members
     staying = [*sorted(running.online & target.keys() - {server}), server]
@@ -168,7 +170,7 @@ def plan_member_change(running: EngineView, texts: Mapping[str, str], server: in
 def _end_member(number: int, server: int, *, online: bool) -> Iterator[MemberStep]:
     """Yield the steps after which member ``number`` cannot have the root: it may have taken it, or failed, a moment ago."""
     if online:
-        yield server, [IN_LAYER, "crm_attribute", "--node", f"node{number}", "--name", "standby", "--update", "on"]
+        yield server, standby_command(number, True)
     yield server, _WAIT
     if online:
         yield number, [IN_LAYER, "sh", "-c", _LEAVE]

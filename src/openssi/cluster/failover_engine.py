@@ -132,13 +132,13 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
     if dry:
         return f"would move the root to node {number}"
     # A preference, and no ban: if that node cannot serve the root, this one does again. It ends by itself if this command is lost.
-    command = ["crm_resource", "--resource", "root", "--move", "--node", f"node{number}", "--lifetime", "PT10M"]
-    run.run([IN_LAYER, *command], timeout=run.PATIENCE_S)
+    command, there = [IN_LAYER, "crm_resource", "--resource", "root"], ["--node", f"node{number}"]
+    run.run([*command, "--move", *there, "--lifetime", "PT10M"], timeout=run.PATIENCE_S)
     try:
         run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", "100"], timeout=run.PATIENCE_S)
     finally:
-        # The root would move back when that node returns after a failure.
-        run.run([IN_LAYER, "crm_resource", "--resource", "root", "--clear"], timeout=run.PATIENCE_S)
+        # The root would move back when that node returns after a failure. An administrator's bans of other nodes stay.
+        run.run([*command, "--clear", *there], timeout=run.PATIENCE_S)
     now = [member.number for member in query_engine() if member.serves]
     if now != [number]:
         server = f"node {now[0]}" if now else "no node"
@@ -157,24 +157,19 @@ def set_standby(able: Collection[int], node: Node, standby: bool, *, dry: bool =
     # Standby alone would leave the root to nobody if the next node fails to serve it.
     if standby and any(member.serves and member.number == node.number for member in query_engine()):
         move_root(able, None, dry=dry)
-    text = f"node {node.number} {'does not serve the root until ssi-failover unstandby' if standby else 'may serve the root'}"
+    state = "does not serve the root until it restarts, or ssi-failover unstandby" if standby else "may serve the root"
+    text = f"node {node.number} {state}"
     if dry:
         return f"would be: {text}"
-    value = "on" if standby else "off"
-    command = [
-        "crm_attribute",
-        "--node",
-        f"node{node.number}",
-        "--name",
-        "standby",
-        "--lifetime",
-        "reboot",
-        "--update",
-        value,
-    ]
-    run.run([IN_LAYER, *command], timeout=run.PATIENCE_S)
+    run.run(standby_command(node.number, standby), timeout=run.PATIENCE_S)
     run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", "100"], timeout=run.PATIENCE_S)
     return text
+
+
+def standby_command(number: int, standby: bool) -> list[str]:
+    """Return the command, for any member, that puts member ``number`` on ``standby`` until its next start, or ends that."""
+    attribute = ["--node", f"node{number}", "--name", "standby", "--lifetime", "reboot"]
+    return [IN_LAYER, "crm_attribute", *attribute, "--update", "on" if standby else "off"]
 
 
 def _flag_file(root: Path, name: str) -> Path:

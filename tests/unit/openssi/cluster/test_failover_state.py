@@ -214,4 +214,4 @@ def test_an_order_fails_if_the_root_comes_back_and_leaves_it_there(
     monkeypatch.setattr(run, "run", lambda argv, **_: words.extend(argv))
     assert run_command("ssi-failover", order.split(), monkeypatch) == 1
     assert "node 2: has not taken the root; node 1 serves it" in capsys.readouterr().err
-    assert words[-1] == "--clear" and "standby" not in words
+    assert words[-3:] == ["--clear", "--node", "node2"] and "standby" not in words

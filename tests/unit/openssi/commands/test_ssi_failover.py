@@ -52,7 +52,7 @@ def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("update", IMAGES),
         ("off", "! nodes boot without the HA layer, the init node from the root's disk"),
         ("move", "would move the root to node 2"),
-        ("standby 1", "would be: node 1 does not serve the root until ssi-failover unstandby"),
+        ("standby 1", "would be: node 1 does not serve the root until it restarts, or ssi-failover unstandby"),
         ("unstandby 2", "would be: node 2 may serve the root"),
     ],
 )
