@@ -11,8 +11,9 @@ from openssi.initrd.hooks import check_hook_syntax
 
 LOGIN = Path("cluster/etc/failover-login")
 IN_IMAGE = "etc/failover.login"  # the hook failover runs it before the engine
-_PROGRAM = re.compile(rb"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
-_COMMENT = re.compile(rb"^\s*#.*", re.MULTILINE)
+_PROGRAM = re.compile(r"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
+_FILE = re.compile(r"(>\s*)?(?<![\w/])(/(?:cluster|etc|home|lib|opt|root|srv|usr|var)/[\w./+-]+)")
+_COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 
 
 def read_login_script(root: Path) -> bytes:
@@ -29,9 +30,10 @@ def read_login_script(root: Path) -> bytes:
 def list_login_programs(root: Path) -> list[str]:
     """Return the programs that the script names by their path, and iscsid with iscsistart; /bin of a boot image is busybox.
 
-    Error if other users cannot read one of them: the boot image would show it to all.
+    Error if other users cannot read one of them: the boot image would show it to all. Also if the script names what the image will lack.
     """
-    paths = {path.decode() for path in _PROGRAM.findall(_COMMENT.sub(b"", read_login_script(root)))}
+    script = _COMMENT.sub("", read_login_script(root).decode(errors="replace"))
+    paths = set(_PROGRAM.findall(script))
     if any(path.endswith("/iscsistart") for path in paths):
         paths.add("/usr/sbin/iscsid")
     for path in sorted(paths):
@@ -40,7 +42,22 @@ def list_login_programs(root: Path) -> list[str]:
                 f"{root / LOGIN}: {path}: expected a file that all users can read, as they can the boot image that would have it",
                 hint=f"move its passwords into {LOGIN.name}, and install it with mode 755 in /usr/local/sbin",
             )
+    if fault := _find_fault(root, script, paths):
+        raise Error(f"{root / LOGIN}: {fault}", hint="see README.hardmounts, A disk on iSCSI")
     return sorted(paths)
+
+
+def _find_fault(root: Path, script: str, programs: set[str]) -> str:
+    script = re.sub(r"\s#.*", "", script)  # a comment after a command is no fault
+    by_name = {Path(path).name: path for path in programs}
+    if "iscsistart" in script.split() and "iscsistart" not in by_name:
+        return "iscsistart: expected /usr/sbin/iscsistart: the path takes it into the boot image"
+    if "modprobe" in by_name:
+        return f"{by_name['modprobe']}: expected modprobe without a path: only busybox's reads the tables of the boot image"
+    files = _FILE.findall(script)
+    present = programs | {path for written, path in files if written}
+    missing = [path for _, path in files if path not in present and (root / path[1:]).is_file()]
+    return f"{missing[0]}: will not be in the boot image" if missing else ""
 
 
 def _is_public_file(root: Path, path: Path) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -51,4 +52,23 @@ def test_a_program_that_is_kept_from_users_does_not_go_into_the_public_image(
         assert disk_login.list_login_programs(tmp_path) == ["/usr/local/sbin/san"]
     (directory / closed).chmod(0o700)
     with pytest.raises(Error, match="/usr/local/sbin/san: expected a file that all users can read"):
+        disk_login.list_login_programs(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("line", "says"),
+    [
+        ("until iscsistart -b; do sleep 5; done", "iscsistart: expected /usr/sbin/iscsistart"),
+        ("/usr/sbin/modprobe iscsi_tcp", "/usr/sbin/modprobe: expected modprobe"),
+        (". /etc/name", "/etc/name: will not be in the boot image"),
+        ("/usr/sbin/iscsistart -i $(cat /etc/name)", "/etc/name: will not be in the boot image"),
+        ("name=a # as in /etc/name", ""),
+        ("echo a > /etc/name; /usr/sbin/iscsistart -i $(cat /etc/name) || echo iscsistart fails", ""),
+    ],
+)
+def test_a_script_that_works_on_the_root_alone_is_refused(tmp_path: Path, line: str, says: str) -> None:
+    write_script(tmp_path, f"{line}\n".encode())
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/name").touch()
+    with pytest.raises(Error, match=f"failover-login: {says}") if says else nullcontext():
         disk_login.list_login_programs(tmp_path)
