@@ -17,17 +17,22 @@ from openssi.core.errors import Error
 
 _ENDED = "engine-ended"  # by /lib/failover/stop
 _HANDOVER_S = 100.0  # as long as follow-root waits on the new init node
+_OWN_BANS = ("never-on-", "mirror")  # of a witness in cib.xml.j2, of an old copy by /lib/failover/mirror
 _UNFENCED, _SWITCHED_OFF = "unfenced.{}", "switched-off.{}"  # see fence_manual
 
 
 @dataclass(frozen=True)
 class EngineMember:
-    """A node that votes: ``online`` if the engine runs there, ``serves`` if it has the root, ``standby`` if it must not take it."""
+    """A node that votes: ``online`` if the engine runs there, ``serves`` if it has the root, ``standby`` if it must not take it.
+
+    It is ``banned`` if the administrator keeps the root from it with the engine's own commands.
+    """
 
     number: int
     online: bool
     serves: bool
     standby: bool = False
+    banned: bool = False
 
 
 def query_engine() -> list[EngineMember]:
@@ -60,7 +65,9 @@ def list_pending_fences(report: bytes) -> set[str]:
 
 def is_in_maintenance(report: bytes) -> bool:
     """Return True if the engine takes nothing over, by the XML ``report`` of crm_mon(8)."""
-    return ElementTree.fromstring(report).find(".//cluster_options[@maintenance-mode='true']") is not None  # noqa: S314
+    tree = ElementTree.fromstring(report)  # noqa: S314
+    signs = (".//cluster_options[@maintenance-mode='true']", ".//resource[@id='root'][@managed='false']")
+    return any(map(tree.findall, signs))
 
 
 def parse_engine_report(report: bytes) -> list[EngineMember]:
@@ -72,12 +79,15 @@ def parse_engine_report(report: bytes) -> list[EngineMember]:
         if resource.get("id") == "root" and resource.get("role") == "Started"
         for node in resource.iter("node")
     }
+    bans = tree.iterfind(".//ban[@resource='root']")
+    banned = {ban.get("node") for ban in bans if not ban.attrib["id"].startswith(_OWN_BANS)}
     members = [
         EngineMember(
             int(node.get("id", "0")),
             node.get("online") == "true",
             node.get("name") in serving,
             node.get("standby") == "true",
+            node.get("name") in banned or node.get("maintenance") == "true",
         )
         for node in tree.findall("./nodes/node")
     ]
@@ -86,7 +96,7 @@ def parse_engine_report(report: bytes) -> list[EngineMember]:
 
 def list_successors(members: Iterable[EngineMember], able: Collection[int]) -> list[int]:
     """Return the numbers of the members that can take the root now; the nodes ``able`` reach its disk."""
-    return [m.number for m in members if m.online and not m.standby and not m.serves and m.number in able]
+    return [m.number for m in members if m.online and not (m.standby or m.banned or m.serves) and m.number in able]
 
 
 def choose_server(members: Iterable[EngineMember], able: Collection[int], target: int | None = None) -> int:
@@ -99,7 +109,9 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
         return ready[0]
     if target not in ready:
         who = "no other node can" if target is None else f"node {target} cannot"
-        raise Error(f"{who} take the root now: down, on standby, or without the root's disk", hint="ssi-failover")
+        raise Error(
+            f"{who} take the root now: down, on standby, banned, or without the root's disk", hint="ssi-failover"
+        )
     return target
 
 

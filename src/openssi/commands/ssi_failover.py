@@ -215,7 +215,7 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
         print(json.dumps(record | {"other-copy": state.other_copy or None, "witness-votes": state.witness_votes}))
         return status
     for member in state.members:
-        ready = "on standby" if member.standby else "ready"
+        ready = "on standby" if member.standby else "banned: see crm_mon -1L" if member.banned else "ready"
         words = "serves the root" if member.serves else ready if member.online else "down"
         able = member.number in cluster.root_capable
         print(f"node {member.number}: {words}{'' if able else ' (votes only)'}")

@@ -29,6 +29,8 @@ MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat 
 FENCING = "the engine is fencing node 2: if that is back already, it restarts once more"
 LAST = "2 of 3 vote: the next failure stops the cluster"
 NO_SUCCESSOR = "no other node can take the root now"
+BAN = '<ban id="cli-ban-root-on-node2" resource="root" node="node2"/>'
+UNMANAGED = '<resource id="root" managed="false"/>'
 
 
 @dataclass
@@ -80,6 +82,10 @@ def check(root: Path) -> list[str]:
         (Engine(device="NA,NV,NMW"), ["the witness does not vote", LAST]),
         (Engine(second=""), ["the engine does not run on node 2", NO_SUCCESSOR, LAST]),
         (Engine(second='online="true" standby="true"'), [NO_SUCCESSOR]),
+        (Engine(second='online="true" maintenance="true"'), [NO_SUCCESSOR]),
+        (Engine(more=BAN), [NO_SUCCESSOR]),
+        (Engine(more='<ban id="power-2-elsewhere" resource="power-2" node="node2"/>'), []),
+        (Engine(more=UNMANAGED), [MAINTENANCE]),
         (Engine(more='<resource id="disk" role="Stopped"/>'), ["the engine cannot reserve the root's disk"]),
         (Engine(more='<summary><cluster_options maintenance-mode="true"/></summary>'), [MAINTENANCE]),
         (Engine(more='<fence_event target="node2" status="pending"/>'), [FENCING]),
@@ -215,3 +221,14 @@ def test_an_order_fails_if_the_root_comes_back_and_leaves_it_there(
     assert run_command("ssi-failover", order.split(), monkeypatch) == 1
     assert "node 2: has not taken the root; node 1 serves it" in capsys.readouterr().err
     assert words[-3:] == ["--clear", "--node", "node2"] and "standby" not in words
+
+
+@pytest.mark.parametrize("order", ["move", "move 2", "standby 1"])
+def test_the_root_does_not_move_to_a_node_that_the_administrator_has_banned(
+    order: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Engine(more=BAN).run_on(tmp_path, monkeypatch)
+    assert run_command("ssi-failover", [*order.split(), "--dry-run"], monkeypatch) == 1
+    assert "banned" in capsys.readouterr().err
+    assert run_command("ssi-failover", [], monkeypatch) == 0
+    assert "node 2: banned" in capsys.readouterr().out
