@@ -10,6 +10,7 @@ from support import lost_server, package_chroot
 from support.tools import needs
 
 from openssi.cluster.failover_settings import FailoverSettings
+from openssi.core import run
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.project import Project
@@ -28,6 +29,7 @@ def test_another_node_takes_the_root_over_and_nothing_that_was_written_is_lost(
     with chroot.Chroot(package_chroot.machine_base(root, cache)) as session, Lab(tmp_path, tmp_path, nice=-10) as lab:
         further = tmp_path / "further.img"
         disk = small_members.make_root(project, session.path, tmp_path, further=further, pause_s=3)
+        run.run(["tune2fs", "-O", "quota", disk])  # ext4 then needs a module that it does not depend on
         members = small_members.make_members(project, session.path, settings, lab, {1: disk, 2: disk})
         _, written = lost_server.lose_the_server(replace(members, further={1: further, 2: further}))
     lost_server.check_root(disk, set())

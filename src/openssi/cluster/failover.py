@@ -62,6 +62,7 @@ _NETWORK_SERVICES = (
     "systemd-networkd",
     "systemd-resolved",
 )
+_QUOTA = re.compile(r"(usr|grp|prj)?j?quota")
 _AUTHKEY, _KEY_BYTES = "etc/corosync/authkey", 256  # corosync-keygen(8)
 
 
@@ -99,6 +100,8 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
     text = (cluster.root / "etc/fstab").read_text(errors="replace")
     lost = []
     for entry in fstab.parse_fstab(text):
+        if (entry.moves or entry.point == "/") and (quotas := list(filter(_QUOTA.match, entry.options))):
+            yield f"/etc/fstab: {entry.point}: {quotas[0]}: nobody runs quotaon with root failover (see README.hardmounts, Limits)"
         if entry.moves:
             lost.append(entry.point)
             if limits := [option for option in entry.options if option in ("nosuid", "nodev", "noexec")]:

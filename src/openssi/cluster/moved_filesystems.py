@@ -32,7 +32,9 @@ UNUSABLE = (
     '/usr/sbin/fence_disk status; [ $? != 1 ] || echo "has no key for the reserved disk until it restarts"'
 )
 # busybox would hand these to the kernel, which then refuses the mount.
-_USERSPACE_OPTION = re.compile(r"([xX]-|node=|comment=).*|chard|defaults|auto|nofail|_netdev|(no)?(users?|owner|group)")
+_USERSPACE_OPTION = re.compile(
+    r"([xX]-|node=|comment=|user=).*|chard|defaults|auto|nofail|_netdev|silent|symfollow|(no)?(users?|owner|group|iversion)"
+)
 _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\d+)")
 
 
@@ -84,8 +86,9 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
         return f"{entry.device}: expected UUID= or LABEL=, as each node names its disks"
     if entry.kind != "ext4":
         return f"{entry.kind}: expected ext4 for a filesystem that moves with the root"
-    if "noauto" in entry.options:
-        return "noauto: a filesystem that moves with the root is always mounted"
+    for option in entry.options:
+        if option.partition("=")[0] in ("noauto", "X-mount.subdir", "X-mount.idmap"):
+            return f"{option}: a filesystem that moves with the root is always mounted, whole and as it is"
     if sorted((entry.nodes or "").split(":")) != sorted(map(str, able)):
         return f"{fstab.OPTION}{entry.nodes or ''}: expected {nodes}, the nodes that can serve the root"
     directory = cluster.root / entry.point.strip("/")

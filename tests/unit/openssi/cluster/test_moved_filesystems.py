@@ -42,6 +42,7 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
         ("1:2", "1", "/srv: x-ssi.node=1: expected 1:2"),
         ("1:2", "2:3", "/srv: x-ssi.node=2:3: expected 1:2"),
         (",node=1:2", "", "/srv: x-ssi.node=: expected 1:2"),
+        ("defaults", "X-mount.subdir=a", "/srv: X-mount.subdir=a: "),
         ("defaults", "noauto", "/srv: noauto: "),
         ("0 2", "0 2\nUUID=d /data ext4 x-ssi.node=2", "/srv: UUID=d has another line, for /data"),
         ("0 2", "0 2\nUUID=e /srv/more ext4 chard,node=1:2", "/srv/more: lies in /srv"),
@@ -122,6 +123,20 @@ def test_a_filesystem_that_is_not_served_as_listed_is_named(
 
 
 def test_the_layer_gets_no_option_that_is_for_the_mount_program_of_util_linux() -> None:
-    options = "auto,nouser,users,noowner,group,comment=a,X-mount.mkdir,auto_da_alloc,user_xattr,chard"
+    options = "auto,nouser,user=a,iversion,silent,symfollow,users,noowner,group,comment=a,X-mount.mkdir,auto_da_alloc,user_xattr,chard"
     text = moved_filesystems.format_list(fstab.parse_fstab(f"UUID=d /srv ext4 {options} 0 2"))
     assert " rw,noatime,errors=remount-ro,auto_da_alloc,user_xattr " in text
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("/ ext4 usrquota", True),
+        ("/srv ext4 chard,node=1:2,grpjquota=aquota.group", True),
+        ("/ ext4 noquota", False),
+        ("/srv ext4 x-ssi.node=2,usrquota", False),
+    ],
+)
+def test_quotas_that_nobody_would_switch_on_are_named(cluster: Cluster, line: str, warns: bool) -> None:
+    (cluster.root / "etc/fstab").write_text(f"UUID=d {line} 0 2\n")
+    assert any("quota" in warning for warning in failover.list_lost_mounts(cluster)) == warns
