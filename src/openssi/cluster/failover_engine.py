@@ -144,13 +144,13 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
     if dry:
         return f"would move the root to node {number}"
     # A preference, and no ban: if that node cannot serve the root, this one does again. It ends by itself if this command is lost.
-    command, there = [IN_LAYER, "crm_resource", "--resource", "root"], ["--node", f"node{number}"]
-    run.run([*command, "--move", *there, "--lifetime", "PT10M"], timeout=run.PATIENCE_S)
+    command, destination = [IN_LAYER, "crm_resource", "--resource", "root"], ["--node", f"node{number}"]
+    run.run([*command, "--move", *destination, "--lifetime", "PT10M"], timeout=run.PATIENCE_S)
     try:
         run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", "100"], timeout=run.PATIENCE_S)
     finally:
         # The root would move back when that node returns after a failure. An administrator's bans of other nodes stay.
-        run.run([*command, "--clear", *there], timeout=run.PATIENCE_S)
+        run.run([*command, "--clear", *destination], timeout=run.PATIENCE_S)
     now = [member.number for member in query_engine() if member.serves]
     if now != [number]:
         server = f"node {now[0]}" if now else "no node"
