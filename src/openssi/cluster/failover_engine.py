@@ -137,9 +137,15 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
 
     Programs on all nodes wait a few seconds meanwhile. Error if the root does not arrive; for ``able`` see choose_server().
     """
-    members = query_engine()
+    report = read_engine_report()
+    members = parse_engine_report(report)
     if target and any(member.serves and member.number == target.number for member in members):
         return f"the root is served by node {target.number} already"
+    if is_in_maintenance(report):
+        raise Error(
+            "the engine is in maintenance mode and moves nothing",
+            hint="repeat ssi-shutdown if that was interrupted; else end the mode as you began it",
+        )
     number = choose_server(members, able, target.number if target else None)
     if dry:
         return f"would move the root to node {number}"

@@ -32,6 +32,9 @@ from openssi.core import files, run
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
 IMAGES = "! node 1, 2, 3: boot image with the HA layer and i6300esb, onto their boot devices"
+REPORT = b"""<pacemaker-result><summary><cluster_options maintenance-mode="%b"/></summary>
+<nodes><node name="node1" id="1" online="true"/><node name="node2" id="2" online="true"/><node name="node3" id="3" online="true"/></nodes>
+<resources><resource id="root" role="Started"><node name="node1"/></resource></resources></pacemaker-result>"""
 
 
 @pytest.fixture(autouse=True)
@@ -61,9 +64,8 @@ def test_a_dry_run_changes_nothing(
 ) -> None:
     if not words.startswith("on"):
         (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), reserve_disk=True).text)
-    members = [EngineMember(number, online=True, serves=number == 1) for number in (1, 2, 3)]
     monkeypatch.setattr(failover, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
-    monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
+    monkeypatch.setattr(failover_engine, "read_engine_report", lambda: REPORT % b"false")
     monkeypatch.setattr(membership, "read_members", lambda _: {})
     monkeypatch.setattr(
         engine_votes, "query_votes", lambda *_: engine_votes.Votes(frozenset({1, 2, 3}), frozenset(), 3, 2)
@@ -74,6 +76,17 @@ def test_a_dry_run_changes_nothing(
     assert run_command("ssi-failover", [*words.split(), "--dry-run"], monkeypatch) == 0
     assert capsys.readouterr().out == f"{line}\n"
     assert machine_tree.picture(tmp_path) == before
+
+
+@pytest.mark.parametrize("words", ["move", "move 2 --dry-run", "standby 1"])
+def test_an_engine_in_maintenance_mode_gets_no_order_to_move(
+    words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
+    monkeypatch.setattr(failover_engine, "read_engine_report", lambda: REPORT % b"true")
+    monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
+    assert run_command("ssi-failover", words.split(), monkeypatch) == 1
+    assert "maintenance mode" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("late", [False, True])
