@@ -12,8 +12,8 @@ from openssi.initrd.hooks import check_hook_syntax
 LOGIN = Path("cluster/etc/failover-login")
 IN_IMAGE = "etc/failover.login"  # the hook failover runs it before the engine
 _PROGRAM = re.compile(r"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
-_FILE = re.compile(r"(>\s*)?(?<![\w/])(/(?:cluster|etc|home|lib|opt|root|srv|usr|var)/[\w./+-]+)")
-_COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
+_FILE = re.compile(r"(>\s*['\"]?)?(?<![\w/])(/(?:cluster|etc|home|lib|opt|root|srv|usr|var)/[\w./+-]+)")
+_QUOTED_OR_COMMENT = re.compile(r"""('[^']*'|"(?:\\[\s\S]|[^"\\])*"|\\.)|(?<!\S)#.*""")
 
 
 def read_login_script(root: Path) -> bytes:
@@ -28,12 +28,14 @@ def read_login_script(root: Path) -> bytes:
 
 
 def list_login_programs(root: Path) -> list[str]:
-    """Return the programs that the script names by their path, and iscsid with iscsistart; /bin of a boot image is busybox.
+    """Return the programs that the script names by their path, iscsistart also without, and iscsid with that; /bin of a boot image is busybox.
 
-    Error if other users cannot read one of them: the boot image would show it to all. Also if the script names what the image will lack.
+    Error if other users cannot read one of them: the boot image would show it to all. Also for modprobe.
     """
-    script = _COMMENT.sub("", read_login_script(root).decode(errors="replace"))
+    script = _read_commands(root)
     paths = set(_PROGRAM.findall(script))
+    if re.search(r"(?<![\w/.-])iscsistart\b", script):
+        paths.add("/usr/sbin/iscsistart")
     if any(path.endswith("/iscsistart") for path in paths):
         paths.add("/usr/sbin/iscsid")
     for path in sorted(paths):
@@ -42,22 +44,27 @@ def list_login_programs(root: Path) -> list[str]:
                 f"{root / LOGIN}: {path}: expected a file that all users can read, as they can the boot image that would have it",
                 hint=f"move its passwords into {LOGIN.name}, and install it with mode 755 in /usr/local/sbin",
             )
-    if fault := _find_fault(root, script, paths):
-        raise Error(f"{root / LOGIN}: {fault}", hint="see README.hardmounts, A disk on iSCSI")
+        if path.endswith("/modprobe"):
+            raise Error(
+                f"{root / LOGIN}: {path}: expected modprobe without a path: only busybox's reads the tables of the boot image",
+                hint="see README.hardmounts, A disk on iSCSI",
+            )
     return sorted(paths)
 
 
-def _find_fault(root: Path, script: str, programs: set[str]) -> str:
-    script = re.sub(r"\s#.*", "", script)  # a comment after a command is no fault
-    by_name = {Path(path).name: path for path in programs}
-    if "iscsistart" in script.split() and "iscsistart" not in by_name:
-        return "iscsistart: expected /usr/sbin/iscsistart: the path takes it into the boot image"
-    if "modprobe" in by_name:
-        return f"{by_name['modprobe']}: expected modprobe without a path: only busybox's reads the tables of the boot image"
-    files = _FILE.findall(script)
-    present = programs | {path for written, path in files if written}
-    missing = [path for _, path in files if path not in present and (root / path[1:]).is_file()]
-    return f"{missing[0]}: will not be in the boot image" if missing else ""
+def list_login_warnings(root: Path) -> list[str]:
+    """Return a line for each file of the root that the script seems to read: its text cannot tell. Error as list_login_programs()."""
+    files = _FILE.findall(_read_commands(root))
+    present = {*list_login_programs(root), *(path for written, path in files if written)}
+    return [
+        f"/{LOGIN}: {path}: will not be in the boot image: if the script reads it, no member reaches its disk"
+        for path in sorted({path for _, path in files} - present)
+        if (root / path[1:]).is_file()
+    ]
+
+
+def _read_commands(root: Path) -> str:
+    return _QUOTED_OR_COMMENT.sub(r"\1", read_login_script(root).decode(errors="replace"))
 
 
 def _is_public_file(root: Path, path: Path) -> bool:

@@ -97,7 +97,8 @@ def plan_failover_update(
         raise _cannot_leave(min(leaving), reason)
     moved = moved_filesystems.list_moved(cluster, members, settings, running=running is not None)
     devices = [entry.device for entry in moved if entry.device not in settings.volumes.values()]
-    disk_login.list_login_programs(cluster.root)  # for its errors
+    for line in disk_login.list_login_warnings(cluster.root):
+        warn(line)
     drivers = failover.list_drivers(members, settings, devices, warn)
     for filesystem in [*([] if settings.copies else [settings.device]), *devices]:
         failover.require_shared_disk(members, filesystem)

@@ -21,7 +21,7 @@ TARGET = f"{_NAME}:disk"
 # as in README.hardmounts
 _LOGIN = f"""
 case $ssi_node in
-1 | 2) until /usr/sbin/iscsistart -i {_NAME}:node$ssi_node -t {TARGET} -g 1 -a {ADDRESS}; do sleep 5; done ;;
+1 | 2) until iscsistart -i {_NAME}:node$ssi_node -t {TARGET} -g 1 -a {ADDRESS}; do sleep 5; done ;;
 esac
 """
 _HOOK = f"""

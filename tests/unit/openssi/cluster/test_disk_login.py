@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -56,19 +55,37 @@ def test_a_program_that_is_kept_from_users_does_not_go_into_the_public_image(
 
 
 @pytest.mark.parametrize(
-    ("line", "says"),
+    "line",
     [
-        ("until iscsistart -b; do sleep 5; done", "iscsistart: expected /usr/sbin/iscsistart"),
-        ("/usr/sbin/modprobe iscsi_tcp", "/usr/sbin/modprobe: expected modprobe"),
-        (". /etc/name", "/etc/name: will not be in the boot image"),
-        ("/usr/sbin/iscsistart -i $(cat /etc/name)", "/etc/name: will not be in the boot image"),
-        ("name=a # as in /etc/name", ""),
-        ("echo a > /etc/name; /usr/sbin/iscsistart -i $(cat /etc/name) || echo iscsistart fails", ""),
+        "until iscsistart -b; do sleep 5; done",
+        "answer=$(iscsistart -b)",
+        "modprobe iscsi_tcp # it isn't /sbin/modprobe\n/usr/sbin/iscsistart -b",
+        "echo 'try #1' \"of #2\" $#; /usr/sbin/iscsistart -b",
     ],
 )
-def test_a_script_that_works_on_the_root_alone_is_refused(tmp_path: Path, line: str, says: str) -> None:
+def test_the_programs_are_those_of_the_commands_and_not_of_the_comments(tmp_path: Path, line: str) -> None:
+    write_script(tmp_path, f"{line}\n".encode())
+    assert disk_login.list_login_programs(tmp_path) == ["/usr/sbin/iscsid", "/usr/sbin/iscsistart"]
+
+
+def test_debian_s_modprobe_is_refused(tmp_path: Path) -> None:
+    write_script(tmp_path, b"/usr/sbin/modprobe iscsi_tcp\n")
+    with pytest.raises(Error, match="failover-login: /usr/sbin/modprobe: expected modprobe"):
+        disk_login.list_login_warnings(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        (". /etc/name", True),
+        ("/usr/sbin/iscsistart -i $(cat /etc/name)", True),
+        ("name=a # as in /etc/name", False),
+        ('echo a > "/etc/name"; /usr/sbin/iscsistart -i $(cat /etc/name)', False),
+    ],
+)
+def test_a_file_that_the_boot_image_will_lack_is_named(tmp_path: Path, line: str, warns: bool) -> None:
     write_script(tmp_path, f"{line}\n".encode())
     (tmp_path / "etc").mkdir()
     (tmp_path / "etc/name").touch()
-    with pytest.raises(Error, match=f"failover-login: {says}") if says else nullcontext():
-        disk_login.list_login_programs(tmp_path)
+    named = [warning.split(": ")[1] for warning in disk_login.list_login_warnings(tmp_path)]
+    assert named == (["/etc/name"] if warns else [])
