@@ -82,6 +82,7 @@ def test_a_node_that_cannot_be_switched_on_again_is_fenced_and_named(debian: Chr
     ("text", "works"),
     [
         ('#!/bin/sh\n[ "$*" = "status 2" ] && ip link >/dev/null && echo ON | tr A-Z a-z\n', True),
+        ("#!/bin/sh\necho on 7>/run/lock/switch 8>/var/lock/switch 9>/var/run/switch 2>/var/log/switch\n", True),
         ("#!/bin/bash\necho on\n", False),
         ("#!/bin/sh\nperl -le 'print q(on)'\n", False),
         ("#!/bin/sh\n. /etc/os-release; echo on\n", False),
