@@ -184,6 +184,7 @@ def test_root_failover_is_switched_on(members: Members) -> None:
     members.ok("ssi-chnode 2 --device /dev/vda1 2>&1 | grep 'which other nodes mount'")
     members.switch_failover_on()
     members.reached.add("on")
+    members.ok("mkinitrd --dry-run --report --config /etc/mkinitrd/failover | grep usr/sbin/corosync")
 
 
 def test_another_node_takes_over_with_all_services_and_the_old_one_comes_back(
@@ -226,6 +227,18 @@ def test_the_init_role_moves_and_the_engine_fences_the_node_that_has_left_it(mem
     members.lab.machines[first].wait_end(BOOT_S)
     members.come_back_as_a_node(first)
     members.expect_init_role(3 - first)
+
+
+def test_the_root_is_not_moved_against_the_engine_s_own_commands(members: Members) -> None:
+    members.needs("on")
+    other = 3 - members.server(NUMBERS)
+    members.ok(f"crm_resource --resource root --ban --node node{other}")
+    members.ok(f"ssi-failover | grep 'node {other}: banned' && ssi-failover move 2>&1 | grep 'no other node can'")
+    members.ok("crm_mon -1L | grep cli-ban && stonith_admin --list-registered && crm_resource --resource root --clear")
+    members.ok(f"{IN_LAYER} crm_attribute --name maintenance-mode --update true")
+    members.ok("ssi-failover move 2>&1 | grep 'maintenance mode'")
+    members.ok(f"{IN_LAYER} crm_attribute --name maintenance-mode --delete")
+    assert members.server(NUMBERS) == 3 - other
 
 
 def test_a_client_outside_of_the_cluster_keeps_its_lock_when_the_root_moves(
