@@ -18,7 +18,7 @@ _NUMBER = 9  # of the machine
 ADDRESS = f"10.10.0.{_NUMBER}"
 _NAME = "iqn.2001-01.test"
 TARGET = f"{_NAME}:disk"
-# as in README.hardmounts
+# As in README.hardmounts, but for the path, which iscsistart may go without.
 _LOGIN = f"""
 case $ssi_node in
 1 | 2) until iscsistart -i {_NAME}:node$ssi_node -t {TARGET} -g 1 -a {ADDRESS}; do sleep 5; done ;;
