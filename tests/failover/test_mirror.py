@@ -13,11 +13,13 @@ from support.faulty_switch import run_switch
 from support.member_consoles import (
     ask_layer,
     find_server,
+    list_written,
     switch_all_off,
     type_in_layer,
     wait_for_engine,
     wait_for_more,
     wait_for_writers,
+    wait_in_layer,
 )
 from support.member_copies import replay_journal, wait_for_equal_copies
 from support.member_watch import Watch
@@ -57,6 +59,15 @@ def cut_power(lab: Lab) -> None:
 def break_disk(machine: Machine) -> None:
     """Let the disk of ``machine`` answer each request with an error, until it is switched on again."""
     machine.monitor("human-monitor-command", **{"command-line": "drive_del disk"})
+
+
+def discard_first_copy(lab: Lab) -> None:
+    """Do what ssi-failover discard 1 does, and wait until the copy is filled."""
+    wait_in_layer(lab.machines[1], "/lib/failover/mirror check-discard 1 >/dev/null")
+    assert ask_layer(lab.machines[1], "/lib/failover/mirror discard 1; echo $?")[-1] == "0"
+    type_in_layer(lab.machines[2], "/lib/failover/mirror reconnect 2")
+    type_in_layer(lab.machines[1], "/lib/failover/mirror await-filling")
+    wait_for_equal_copies(lab)
 
 
 @contextmanager
@@ -217,6 +228,13 @@ def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_br
         assert find_server(lab) == 2
         assert "split brain: node" not in second.text
 
+        discard_first_copy(lab)
+        assert "no split brain" in ask_layer(first, "/lib/failover/mirror discard 1 2>&1")[-1]
+        second.wait(EQUAL, PATIENCE_S)
+        written = {name for name in list_written(lab) if name.startswith("2-")}  # some of node 1 are discarded
+        cut_power(lab)
+    lost_server.check_root(replay_journal(members.disks[1]), written)
+
 
 def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: Project, tmp_path: Path) -> None:
     with open_members(project, tmp_path, damage=b"mkdir /broken\nclri /broken\n") as members:
@@ -245,10 +263,7 @@ def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: P
         second.wait(r"WRITTEN 2-\d+\.", PATIENCE_S)
         first = members.start(1)
         first.wait(r"DRBD knows nothing[\s\S]*WRITTEN 1-\d+\.", PATIENCE_S)
-        # For ssi-failover on --copy, and the reboot.
-        type_in_layer(first, "drbdmeta --force 0 v08 /dev/vda1 internal create-md")
-        type_in_layer(first, "/lib/failover/mirror up 1")
-        second.wait(EQUAL, PATIENCE_S)
+        discard_first_copy(lab)
         written = switch_all_off(lab)
     lost_server.check_root(f"{disks[2]}?offset={MIB}", written)
     lost_server.check_root(replay_journal(disks[1]), written)

@@ -22,10 +22,11 @@ from openssi.core import run
 from openssi.core.errors import Error
 
 _PROGRAM = "/usr/lib/openssi/mirror-disks"
+_MIRROR = (IN_LAYER, "/lib/failover/mirror")
 _REFUSED = "cs:StandAlone"  # in /proc/drbd; the HA layer never disconnects a copy, so DRBD has refused the other one
 _SPLIT_BRAIN = (
     "split brain (StandAlone): it has writes that the served copy lacks; "
-    "they are lost when wipefs and ssi-failover on --copy fill it again: save them first, as README.drbd says"
+    "they are lost when ssi-failover discard NODE fills it again: save them first, as README.drbd says"
 )
 _TIMEOUT_S = 10  # for a node that may still be starting
 
@@ -168,8 +169,43 @@ def prepare_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence
     for volume in _parse_volumes(cluster, texts):
         _run_mirror_disks(cluster, settings, volume, "make")
     if is_member(cluster.root):
-        server = cluster.init_node.number
-        _ask(server, [IN_LAYER, "/lib/failover/mirror", "reconnect", str(server)])
+        _ask_mirror(cluster.init_node.number, "reconnect")
+
+
+def describe_discard(settings: FailoverSettings, number: int) -> str:
+    """Return the line that says what discard_copies() would lose.
+
+    Error unless node ``number`` has copies that are neither mounted nor connected, and sees the other node serve the root.
+    """
+    if not settings.partitions_of(number):
+        raise Error(f"node {number}: has no copy of the root", hint="see README.drbd")
+    in_use = " ".join(_ask(number, [IN_LAYER, "cat", "/etc/failover.mirror"])).split()
+    if not set(settings.partitions_of(number)).issubset(in_use):
+        raise Error(f"node {number}: has not restarted since it got other partitions", hint="see README.drbd")
+    devices = [line for line in _ask_mirror(number, "check-discard") if line.startswith("/dev/")]
+    if not devices:
+        raise Error(
+            f"node {number}: its HA layer is too old for this", hint="ssi-failover update, and restart that node"
+        )
+    content = "the root" if len(devices) == 1 else "the root and each further filesystem with a copy"
+    return (
+        f"node {number} loses all that was written to {', '.join(devices)} ({content}) since the copies parted, "
+        "even what fsync has confirmed"
+    )
+
+
+def discard_copies(cluster: Cluster, number: int) -> None:
+    """Let DRBD overwrite the copies of node ``number`` with the served ones; return when it has begun.
+
+    Call describe_discard() first. After an Error, both can be repeated.
+    """
+    _ask_mirror(number, "discard")
+    _ask_mirror(cluster.init_node.number, "reconnect")
+    _ask_mirror(number, "await-filling")
+
+
+def _ask_mirror(number: int, action: str) -> list[str]:
+    return _ask(number, [*_MIRROR, action, str(number)])
 
 
 def _run_mirror_disks(cluster: Cluster, settings: FailoverSettings, volume: _Volume, *more: str) -> list[Copy]:

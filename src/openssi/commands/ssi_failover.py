@@ -29,13 +29,13 @@ from openssi.cluster.configuration import Cluster
 from openssi.cluster.failover_settings import FailoverSettings
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
-from openssi.core import run
+from openssi.core import prompt, run
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
 from openssi.core.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
-_OF_A_NODE = ("standby", "unstandby", "test")
+_OF_A_NODE = ("standby", "unstandby", "test", "discard")
 _CONVERSIONS = {"convert": root_conversion.convert_root, "unconvert": root_conversion.unconvert_root}
 
 
@@ -45,6 +45,7 @@ def _parser() -> Parser:
         "Let another node take over the root when the one that serves it fails.",
         reports=True,
         writes=True,
+        asks=True,
     )
     parser.add_argument(
         "--witness", metavar="NODE", action="append", help="with on: a node that votes, but can't reach the root's disk"
@@ -79,13 +80,14 @@ def _parser() -> Parser:
         choices=("status", "on", "off", "update", "move", *_OF_A_NODE, "takeover", *_CONVERSIONS),
         default="status",
         help="default: status; update: after a change of /cluster/etc/failover.toml or of the nodes; "
+        "discard: end a split brain by overwriting a node's copy; "
         "convert: make room for DRBD's metadata in the root's partition",
     )
     parser.add_argument(
         "node",
         metavar="NODE",
         nargs="?",
-        help="with move: where to, default any that can; with standby, unstandby and test: which",
+        help="with move: where to, default any that can; with standby, unstandby, test and discard: which",
     )
     return parser
 
@@ -148,6 +150,8 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
         case "update":
             _carry_out(cluster, settings, options)
             return 0
+        case "discard":
+            return _discard(cluster, settings, options)
         case "test" if options.reserve_disk:
             raise Error("--reserve-disk: root failover is on already", hint="without it, test tries the engine's fence")
         case "test":
@@ -190,6 +194,24 @@ def _place_root(cluster: Cluster, settings: FailoverSettings | None, options: ar
         sys.stdout.flush()
         for line in failover_engine.await_former_init_node(cluster.root):
             print_warning(line)
+    return 0
+
+
+def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> int:
+    number = cluster.find(options.node).number
+    loss = root_copies.describe_discard(settings, number)
+    if options.dry_run:
+        print(f"would be: {loss}")
+        return 0
+    print(loss, flush=True)
+    if not options.yes:
+        if not prompt.at_console():
+            raise Error("nothing is discarded without --yes", hint="save what you need first: see README.drbd")
+        if not prompt.Console().yes(f"Overwrite the copies on node {number}", default=False):
+            return 1
+    with failover_settings.lock_members(cluster.root):  # not before: the answer may take hours
+        root_copies.discard_copies(cluster, number)
+    print(f"DRBD fills the copy on node {number} again; ssi-failover says how far it is")
     return 0
 
 

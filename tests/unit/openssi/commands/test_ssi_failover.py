@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import signal
 from dataclasses import replace
@@ -13,6 +14,7 @@ from support.commands import run_command
 
 from openssi.cluster import (
     configuration,
+    disk_login,
     engine_members,
     engine_votes,
     failover,
@@ -25,10 +27,10 @@ from openssi.cluster import (
     remote_commands,
 )
 from openssi.cluster.failover_engine import EngineMember
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.cluster.membership import DOWN, UP, Member
 from openssi.cluster.remote_commands import NodeResult
-from openssi.core import files, run
+from openssi.core import files, prompt, run
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
 IMAGES = "! node 1, 2, 3: boot image with the HA layer and i6300esb, onto their boot devices"
@@ -87,6 +89,50 @@ def test_an_engine_in_maintenance_mode_gets_no_order_to_move(
     monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
     assert run_command("ssi-failover", words.split(), monkeypatch) == 1
     assert "maintenance mode" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("option", "answer", "status", "discards"),
+    [
+        ("--yes", "", 0, True),
+        ("--yes --dry-run", "", 0, False),
+        ("", "", 1, False),
+        ("", "\n", 1, False),
+        ("", "y\n", 0, True),
+    ],
+)
+def test_a_copy_is_discarded_only_when_the_loss_is_named_and_accepted(
+    option: str, answer: str, status: int, discards: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    copies = (Copy(1, "PARTUUID=61-01"), Copy(2, "PARTUUID=62-01"))
+    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), copies=copies).text)
+    orders = []
+
+    def ask(number: int, argv: list[str], **_: object) -> list[str]:
+        if "cat" in argv:
+            return ["2 10.0.0.2 PARTUUID=62-01 internal"]
+        orders.append((number, argv[2]))
+        return ["/dev/sdb1"]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(remote_commands, "ask_node", ask)
+        patch.setattr(prompt, "at_console", lambda: bool(answer))
+        patch.setattr("sys.stdin", io.StringIO(answer))
+        assert run_command("ssi-failover", ["discard", "2", *option.split()], patch) == status
+    assert "node 2 loses all that was written to /dev/sdb1 (the root)" in capsys.readouterr().out
+    assert orders == [
+        (2, "check-discard"),
+        *([(2, "discard"), (1, "reconnect"), (2, "await-filling")] if discards else []),
+    ]
+
+
+def test_on_warns_of_a_file_that_the_login_script_would_miss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    files.write_file(tmp_path / disk_login.LOGIN, "cat /etc/fstab\n", mode=0o600)
+    monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
+    assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
+    assert "/etc/fstab: will not be in the boot image" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("late", [False, True])
