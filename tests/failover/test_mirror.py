@@ -264,6 +264,7 @@ def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: P
         first = members.start(1)
         first.wait(r"DRBD knows nothing[\s\S]*WRITTEN 1-\d+\.", PATIENCE_S)
         discard_first_copy(lab)
+        second.wait(EQUAL, PATIENCE_S)
         written = switch_all_off(lab)
     lost_server.check_root(f"{disks[2]}?offset={MIB}", written)
     lost_server.check_root(replay_journal(disks[1]), written)
