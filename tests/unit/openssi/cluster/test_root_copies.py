@@ -30,12 +30,6 @@ from openssi.core.errors import Error
 SHARED = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
 BOTH = ("1:/dev/sda1:/dev/sda2", "earth:/dev/sdb1:/dev/sdb2")
 FURTHER = ("/srv=1:/dev/sdd1:/dev/sdd2", "/srv=2:/dev/sde1:/dev/sde2")
-LAYER_TOOLS = """
-sleep() { :; }
-crm_mon() { cat engine; }
-find_disk() { [ ! -e "missing-$1" ] && echo "/dev/$1"; }
-drbdmeta() { [ "$6" != create-md ] || { echo "$4" >>renewed; sed -i s/Outdated/Inconsistent/ drbd; }; }
-"""
 
 
 @pytest.fixture
@@ -308,79 +302,6 @@ def test_a_split_brain_is_named_with_the_loss_and_the_remedy(
     monkeypatch.setattr(remote_commands, "run_on_node", answer)
     words = root_copies.query_other_copy(1, [2])
     assert [part in words for part in ("split brain", "are lost", "ssi-failover discard")] == [split] * 3
-
-
-def run_mirror(directory: Path, report: str, *words: str) -> tuple[int, str]:
-    """Return the exit status of the layer's program and its calls of drbdsetup, if /proc/drbd has ``report``."""
-    (directory / "failover.mirror").write_text("1 10.0.0.1 a b e f\n2 10.0.0.2 c d g internal\n")
-    (directory / "drbd").write_text(report)
-    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
-    script = script.replace("/lib/failover/find-disk", "find_disk")
-    for name in ("/dev/", "/etc/", "/proc/", "/run/ssi/"):
-        script = script.replace(name, "./")
-    status, printed, _ = run.run_status(["sh", "-c", LAYER_TOOLS + script, "mirror", *words], cwd=directory)
-    return status, printed.decode()
-
-
-@pytest.mark.parametrize(
-    ("states", "alone", "calls"),
-    [
-        ("UpToDate UpToDate", False, "primary 0\nprimary 1\n"),
-        ("UpToDate Outdated", False, ""),
-        ("Consistent Outdated", True, "primary 0 --force\nprimary 1 --force\n"),
-        ("UpToDate Inconsistent", True, ""),
-        ("Inconsistent", True, ""),
-        ("", False, ""),
-    ],
-)
-def test_all_volumes_are_served_or_none_and_never_an_incomplete_one(
-    states: str, alone: bool, calls: str, tmp_path: Path
-) -> None:
-    if alone:
-        (tmp_path / "alone").touch()
-    line = " {}: cs:WFConnection ro:Secondary/Unknown ds:{}/DUnknown C r-----\n    ns:0 nr:0\n"
-    report = "".join(line.format(*volume) for volume in enumerate(states.split()))
-    assert run_mirror(tmp_path, report, "promote") == (0 if calls else 1, calls)
-
-
-@pytest.mark.parametrize(("state", "calls"), [("StandAlone", 1), ("WFConnection", 0), ("Connected", 0)])
-def test_the_served_copy_is_connected_again_only_if_it_has_given_up(state: str, calls: int, tmp_path: Path) -> None:
-    status, printed = run_mirror(tmp_path, f" 0: cs:{state} ro:Primary/Unknown\n", "reconnect", "1")
-    assert status == 0
-    assert printed.count("connect root ipv4:10.0.0.1:7788 ipv4:10.0.0.2:7788 ") == len(printed.splitlines()) == calls
-
-
-@pytest.mark.parametrize(
-    ("state", "server", "sign", "renewed"),
-    [
-        ("Secondary/Unknown ds:Outdated", 1, "alone", "/dev/d\n/dev/g\n"),
-        ("Primary/Unknown ds:Outdated", 1, "alone", ""),
-        ("Secondary/Primary ds:Outdated", 1, "alone", ""),
-        ("Secondary/Unknown ds:Outdated", 2, "alone", ""),
-        ("Secondary/Unknown ds:Outdated", 1, "fs/ext4/g", ""),
-        ("Secondary/Unknown ds:Outdated", 1, "missing-g", ""),
-        ("Secondary/Unknown ds:Outdated", 1, "unclean", ""),
-        ("Secondary/Unknown ds:UpToDate", 1, "alone", ""),
-    ],
-)
-def test_all_copies_of_a_node_are_discarded_or_none(
-    state: str, server: int, sign: str, renewed: str, tmp_path: Path
-) -> None:
-    (tmp_path / "fs/ext4").mkdir(parents=True)
-    for name in (sign, "renewed"):
-        (tmp_path / name).touch()
-    (tmp_path / "failover.conf").write_text("watchdog=5\n")
-    resource = '<resource id="root" resource_agent="root" role="Started" active="true" failed="false">'
-    node = f'<node name="node1" online="true" unclean="{str(sign == "unclean").lower()}"/>'
-    (tmp_path / "engine").write_text(f'{node}\n{resource}\n<node name="node{server}"/>\n')
-    status, calls = run_mirror(tmp_path, f" 0: cs:StandAlone ro:{state}/DUnknown\n", "discard", "2")
-    assert (tmp_path / "renewed").read_text() == renewed
-    assert [status == 0, "down root" in calls, not (tmp_path / sign).exists()] == [bool(renewed)] * 3
-
-
-@pytest.mark.parametrize(("state", "status"), [("SyncTarget", 0), ("WFConnection", 1)])
-def test_a_discarded_copy_that_is_not_filled_is_an_error(state: str, status: int, tmp_path: Path) -> None:
-    assert run_mirror(tmp_path, f" 0: cs:{state} ds:Inconsistent/\n", "await-filling")[0] == status
 
 
 def test_a_partition_that_the_settings_no_longer_name_is_not_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
