@@ -168,8 +168,11 @@ def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Non
     others = [str(node.number) for node in cluster.nodes if node != cluster.init_node]
     default = others[0] if len(others) == 1 else None
     options.node = str(console.ask("Node", lambda text: cluster.find(text).number, default))
-    present = cluster.find(options.node).bootdev
-    options.device = console.ask("Local boot device (none: it boots from the network)", _device, present or "none")
+    node = cluster.find(options.node)
+    present = node.bootdev or "none"
+    options.device = console.ask("Local boot device (none: it boots from the network)", _device, present)
+    if node not in configuration.load_cluster(cluster.root).nodes:  # the answers may take hours
+        raise Error(f"node {node.number}: another command has changed it meanwhile", hint="cluster -v")
 
 
 def _device(text: str) -> str:

@@ -22,7 +22,6 @@ from openssi.cluster import (
     obstacles,
 )
 from openssi.cluster.answers import Answers, CheckedAnswers
-from openssi.cluster.configuration import Cluster
 from openssi.cluster.interfaces import Interface
 from openssi.cluster.journal import Journal
 from openssi.cluster.root_disk_boot import require_own_network
@@ -44,8 +43,7 @@ def main(argv: Sequence[str]) -> int:
     if options.cards:
         return _print_cards(list_cards(), as_json=options.json)
     replies = _given(options)
-    has_failover = failover_settings.uses_failover(root)
-    partial = has_failover or answers.list_missing_answers(replies)
+    partial = failover_settings.uses_failover(root) or answers.list_missing_answers(replies)
     if replies != Answers() and partial and configuration.cluster_exists(root):
         replies = answers.merge_answers(_before(root), replies)  # the other answers of this cluster stay
     asks = prompt.at_console() and not options.yes
@@ -53,8 +51,7 @@ def main(argv: Sequence[str]) -> int:
         replies = _ask(root, Console(), replies, list_cards)
     replies = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), replies)
     complete = answers.check_answers(replies, list_cards(), _resolved(root, replies))
-    if has_failover:
-        _require_same_engine(configuration.load_cluster(root), complete)
+    _require_same_engine(root, complete)
     problems = obstacles.find_obstacles(complete) if root == Path("/") else []
     print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
     if options.check:
@@ -63,8 +60,10 @@ def main(argv: Sequence[str]) -> int:
         return 0
     if options.dry_run:
         return _show(root, complete)
-    if asks and not _confirmed(Console(), complete):
-        return 1
+    if asks:
+        if not _confirmed(Console(), complete):
+            return 1
+        _require_same_engine(root, complete)  # the answer may take hours
     return _make(root, complete)
 
 
@@ -115,8 +114,11 @@ def require_init_node(root: Path) -> None:
         raise Error("this is not the init node", hint="run it there: onnode init ssi-create …")
 
 
-def _require_same_engine(cluster: Cluster, complete: CheckedAnswers) -> None:
-    """Raise Error unless this is the first node, and the answers on which root failover rests stay as they are."""
+def _require_same_engine(root: Path, complete: CheckedAnswers) -> None:
+    """With root failover, raise Error unless this is the first node, and the answers on which it rests stay as they are."""
+    if not failover_settings.uses_failover(root):
+        return
+    cluster = configuration.load_cluster(root)
     require_own_network(cluster)
     own = cluster.init_node
     for option, same in (
@@ -274,19 +276,22 @@ def _undo(root: Path, options: argparse.Namespace) -> int:
     if not journal.entries:
         print("Nothing to undo: ssi-create made nothing here.")
         return 0
-    others = _others(root)
-    if others and not options.force:
-        raise Error(f"the cluster has other nodes: {others}", hint="ssi-rmnode them first, or --undo --force")
+    _require_alone(root, force=options.force)
     question = "Restore the machine as it was before, and remove everything in /cluster and /tftpboot"
-    if prompt.at_console() and not options.yes and not Console().yes(question, default=False):
-        return 1
+    if prompt.at_console() and not options.yes:
+        if not Console().yes(question, default=False):
+            return 1
+        failover_settings.require_off(root)  # the answer may take hours
+        _require_alone(root, force=options.force)
     first_node.undo_creation(root, print)
     print("The machine is restored. Reboot it.")
     return 0
 
 
-def _others(root: Path) -> str:
+def _require_alone(root: Path, *, force: bool) -> None:
     if not configuration.cluster_exists(root):
-        return ""
+        return
     cluster = configuration.load_cluster(root)
-    return ", ".join(str(node.number) for node in cluster.nodes if node != cluster.init_node)
+    others = ", ".join(str(node.number) for node in cluster.nodes if node != cluster.init_node)
+    if others and not force:
+        raise Error(f"the cluster has other nodes: {others}", hint="ssi-rmnode them first, or --undo --force")

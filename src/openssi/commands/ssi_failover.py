@@ -210,6 +210,11 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
         if not prompt.Console().yes(f"Overwrite the copies on node {number}", default=False):
             return 1
     with failover_settings.lock_members(cluster.root):  # not before: the answer may take hours
+        if failover_settings.read_failover_settings(cluster.root) != settings:
+            raise Error(
+                f"/{failover_settings.SETTINGS}: has changed meanwhile, so nothing is discarded",
+                hint=f"ssi-failover discard {number} again",
+            )
         root_copies.discard_copies(cluster, number)
     print(f"DRBD fills the copy on node {number} again; ssi-failover says how far it is")
     return 0

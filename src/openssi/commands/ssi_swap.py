@@ -48,8 +48,11 @@ def main(argv: Sequence[str]) -> int:
         print(*(f"! onnode {number} {step}" for step in steps), *lines, sep="\n")
         return 0
     question = f"Write on {device} of node {number}: {'; '.join(steps)}"
-    if prompt.at_console() and not options.yes and not Console().yes(question, default=True):
-        return 1
+    if prompt.at_console() and not options.yes:
+        if not Console().yes(question, default=True):
+            return 1
+        if _look(number, device) != disk:  # the answer may take hours
+            raise Error(f"node {number}: {device}: has changed meanwhile", hint=f"onnode {number} lsblk --fs")
     for step in steps[:-1]:
         _on(number, step)
     return _use(root, number, device)

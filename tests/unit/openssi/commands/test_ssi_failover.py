@@ -91,6 +91,22 @@ def test_an_engine_in_maintenance_mode_gets_no_order_to_move(
     assert "maintenance mode" in capsys.readouterr().err
 
 
+def record_mirror_orders(root: Path, patch: pytest.MonkeyPatch) -> list[tuple[int, str]]:
+    """Give nodes 1 and 2 a copy of the root, and return the list that gets each node and action of the layer's mirror."""
+    copies = (Copy(1, "PARTUUID=61-01"), Copy(2, "PARTUUID=62-01"))
+    (root / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), copies=copies).text)
+    orders = []
+
+    def ask(number: int, argv: list[str], **_: object) -> list[str]:
+        if "cat" in argv:
+            return ["2 10.0.0.2 PARTUUID=62-01 internal"]
+        orders.append((number, argv[2]))
+        return ["/dev/sdb1"]
+
+    patch.setattr(remote_commands, "ask_node", ask)
+    return orders
+
+
 @pytest.mark.parametrize(
     ("option", "answer", "status", "discards"),
     [
@@ -104,18 +120,8 @@ def test_an_engine_in_maintenance_mode_gets_no_order_to_move(
 def test_a_copy_is_discarded_only_when_the_loss_is_named_and_accepted(
     option: str, answer: str, status: int, discards: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    copies = (Copy(1, "PARTUUID=61-01"), Copy(2, "PARTUUID=62-01"))
-    (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), copies=copies).text)
-    orders = []
-
-    def ask(number: int, argv: list[str], **_: object) -> list[str]:
-        if "cat" in argv:
-            return ["2 10.0.0.2 PARTUUID=62-01 internal"]
-        orders.append((number, argv[2]))
-        return ["/dev/sdb1"]
-
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(remote_commands, "ask_node", ask)
+        orders = record_mirror_orders(tmp_path, patch)
         patch.setattr(prompt, "at_console", lambda: bool(answer))
         patch.setattr("sys.stdin", io.StringIO(answer))
         assert run_command("ssi-failover", ["discard", "2", *option.split()], patch) == status
@@ -124,6 +130,26 @@ def test_a_copy_is_discarded_only_when_the_loss_is_named_and_accepted(
         (2, "check-discard"),
         *([(2, "discard"), (1, "reconnect"), (2, "await-filling")] if discards else []),
     ]
+
+
+@pytest.mark.parametrize("off", [False, True], ids=["another-disk", "off"])
+def test_no_copy_is_discarded_if_the_settings_change_before_the_answer(
+    off: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = tmp_path / failover_settings.SETTINGS
+
+    def answer(*_: object, **__: object) -> bool:
+        path.write_text(path.read_text().replace("62-01", "63-01"))
+        if off:
+            path.unlink()
+        return True
+
+    orders = record_mirror_orders(tmp_path, monkeypatch)
+    monkeypatch.setattr(prompt, "at_console", lambda: True)
+    monkeypatch.setattr(prompt.Console, "yes", answer)
+    assert run_command("ssi-failover", ["discard", "2"], monkeypatch) == 1
+    assert "nothing is discarded" in capsys.readouterr().err
+    assert orders == [(2, "check-discard")]
 
 
 def test_on_warns_of_a_file_that_the_login_script_would_miss(
