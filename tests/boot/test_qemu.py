@@ -8,13 +8,17 @@ import pytest
 from support.waiting import PATIENCE_S
 
 from openssi.core.errors import Error
-from openssi.core.qemu import Machine, find_accelerator, qemu_command
+from openssi.core.qemu import Machine, find_accelerator, qemu_command, run_probe
 
 pytestmark = pytest.mark.boot
 
 
 def test_the_accelerator_is_found_by_a_probe_that_ends() -> None:
     assert find_accelerator() == "tcg" or Path("/dev/kvm").exists()
+
+
+def test_a_complete_processor_passes_the_probe() -> None:
+    assert run_probe("tcg", PATIENCE_S) > 0
 
 
 def test_seabios_is_heard_on_the_console_and_a_missing_line_is_an_error(tmp_path: Path) -> None:

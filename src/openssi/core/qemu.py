@@ -28,10 +28,14 @@ from openssi.core.platforms import Architecture, host_architecture
 GUEST_ARGUMENTS = "no_timer_check"
 _PROBE_S = 10.0
 _PROBE_CPU_S = 2.0  # ten times what the firmware takes, on a busy machine too: it is processor time
+# A boot sector that needs a real processor, since KVM's own emulator cannot load into the FPU: fninit; fld1; mov dx,0x3f8;
+# mov al,'@'; out dx,al; cli; hlt
+_PROBE_SECTOR = bytes.fromhex("dbe3 d9e8 baf803 b040 ee fa f4").ljust(510, b"\0") + b"\x55\xaa"
 _START_S = 120.0  # for qemu to open its socket, on a loaded machine too
 _LOOK_S = 0.01  # between two looks at a console's log
 _SOCKET_PATH = 107  # unix(7)
 _COLOUR = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")  # ECMA-48 control sequences
+_KVM_FAILURE = re.compile(rb"KVM internal error|KVM: entry failed|kvm run failed")
 _KERNEL = r"\[ *\d+\.\d{6}\] [^\n]*\n"  # a message of the kernel: it comes whole, but within any line of a program
 
 
@@ -39,18 +43,26 @@ _KERNEL = r"\[ *\d+\.\d{6}\] [^\n]*\n"  # a message of the kernel: it comes whol
 def find_accelerator() -> str:
     """Return ``kvm`` if a guest runs under it, else ``tcg``.
 
-    /dev/kvm may exist and hang, or emulate the firmware so slowly that no kernel ever starts: the firmware must come to its
-    end within 10 seconds and in little processor time.
+    /dev/kvm may exist and hang, or emulate each instruction, which is enough for the firmware but for no kernel: a boot sector
+    must come to its end within 10 seconds and in little processor time.
     """
     if not os.access("/dev/kvm", os.R_OK | os.W_OK):
         return "tcg"
-    argv = [*qemu_command("probe", memory_mib=64, graphics=False, accel="kvm"), "-boot", "n"]
     try:
-        with tempfile.TemporaryDirectory() as directory, Machine("probe", argv, Path(directory)) as machine:
-            machine.wait("No bootable device", _PROBE_S)
-            return "kvm" if machine.cpu_seconds() < _PROBE_CPU_S else "tcg"
+        return "kvm" if run_probe("kvm", _PROBE_S) < _PROBE_CPU_S else "tcg"
     except Error:
         return "tcg"
+
+
+def run_probe(accel: str, timeout: float) -> float:
+    """Return the seconds of processor time that a boot sector takes under ``accel``; Error if it does not end in ``timeout`` seconds."""
+    with tempfile.TemporaryDirectory() as directory:
+        disk = Path(directory, "probe.img")
+        disk.write_bytes(_PROBE_SECTOR.ljust(1 << 20, b"\0"))  # SeaBIOS reads no disk without a whole cylinder
+        argv = [*qemu_command("probe", memory_mib=64, accel=accel), "-drive", f"file={disk},format=raw,if=virtio"]
+        with Machine("probe", argv, disk.parent) as machine:
+            machine.wait("@", timeout)
+            return machine.cpu_seconds()
 
 
 def qemu_command(
@@ -236,7 +248,7 @@ class Machine:
     def wait(self, pattern: str, timeout: float, *, fail: str | None = None) -> re.Match[str]:
         """Wait for ``pattern`` in the console's output after the previous match, and return the match.
 
-        Raises Error with the last lines of output if qemu ends, ``timeout`` seconds pass, or ``fail`` matches first.
+        Raises Error with the last lines of output if qemu ends, KVM fails, ``timeout`` seconds pass, or ``fail`` matches first.
         """
         expected = re.compile(pattern.encode(), re.MULTILINE)
         bad = re.compile(fail.encode(), re.MULTILINE) if fail else None
@@ -256,11 +268,17 @@ class Machine:
                 )
             if not was_running:
                 raise Error(f"{self.name}: qemu ended while waiting for {pattern!r}{self._tail()}")
+            if self._kvm_has_failed():
+                raise Error(f"{self.name}: KVM has stopped the guest while waiting for {pattern!r}{self._tail()}")
             if time.monotonic() >= end:
                 raise Error(f"{self.name}: {pattern!r} not seen in {timeout:g} s{self._tail()}")
             time.sleep(_LOOK_S)
-            while self._listen() == size and self.running and time.monotonic() < end:
+            while self._listen() == size and self.running and time.monotonic() < end and not self._kvm_has_failed():
                 time.sleep(_LOOK_S)
+
+    def _kvm_has_failed(self) -> bool:
+        """Return True if qemu has paused the guest for good, which it only prints: it does not end."""
+        return "kvm" in self._argv and _KVM_FAILURE.search(self._errors.read_bytes()) is not None
 
     def send(self, text: str) -> None:
         """Type ``text`` on the console, slowly enough for a serial line without flow control."""

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 from support.consoles import guest_console
+from support.waiting import PATIENCE_S
 
 from openssi.core import qemu
+from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
 
@@ -46,6 +48,14 @@ def test_output_is_what_the_command_has_printed(printed: bytes, output: str, tmp
             assert machine.command("cat /file", 20) == (3, output)
         finally:
             answering.join()
+
+
+def test_nobody_waits_for_a_guest_that_kvm_has_stopped(tmp_path: Path) -> None:
+    script = "read -r key; echo 'KVM internal error. Suberror: 1' >&2; exec cat"
+    with Machine("one", ["sh", "-c", script, "qemu", "-accel", "kvm"], tmp_path) as machine:
+        machine.send("\n")
+        with pytest.raises(Error, match=r"KVM has stopped the guest[\s\S]*Suberror: 1"):
+            machine.wait("login:", PATIENCE_S)
 
 
 def test_only_an_emulated_processor_lacks_what_is_slow_to_emulate() -> None:
