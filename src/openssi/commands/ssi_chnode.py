@@ -54,12 +54,19 @@ def main(argv: Sequence[str]) -> int:
     """Ask for missing options, change the node's line, and make its boot device bootable."""
     options = _parser().parse_args(argv)
     root = root_directory()
+    shown = None
     if options.node is None:
         if not prompt.at_console():
             raise Error("no node named", hint="ssi-chnode NODE --device DEVICE")
-        _ask(configuration.load_cluster(root), Console(), options)
+        shown = _ask(configuration.load_cluster(root), Console(), options)
     with failover_settings.lock_members(root, dry=options.dry_run):
-        return _change(configuration.load_cluster(root), options)
+        cluster = configuration.load_cluster(root)
+        if shown and shown not in cluster.nodes:  # the answers may take hours
+            raise Error(
+                f"node {shown.number}: another command has changed it meanwhile, so nothing is written",
+                hint="run ssi-chnode again",
+            )
+        return _change(cluster, options)
 
 
 def _change(cluster: Cluster, options: argparse.Namespace) -> int:
@@ -162,7 +169,8 @@ def _difference(cluster: Cluster, node: Node, changed: Node, options: argparse.N
     return lines
 
 
-def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> None:
+def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Node:
+    """Put the answers into ``options``, and return the node as it was shown."""
     for node in cluster.nodes:
         console.say(f"  {node.number}: {cluster.name_of(node.number)} {node.ip}, boot device {node.bootdev or 'none'}")
     others = [str(node.number) for node in cluster.nodes if node != cluster.init_node]
@@ -171,8 +179,7 @@ def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Non
     node = cluster.find(options.node)
     present = node.bootdev or "none"
     options.device = console.ask("Local boot device (none: it boots from the network)", _device, present)
-    if node not in configuration.load_cluster(cluster.root).nodes:  # the answers may take hours
-        raise Error(f"node {node.number}: another command has changed it meanwhile", hint="cluster -v")
+    return node
 
 
 def _device(text: str) -> str:

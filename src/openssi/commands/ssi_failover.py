@@ -213,7 +213,7 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
         if failover_settings.read_failover_settings(cluster.root) != settings:
             raise Error(
                 f"/{failover_settings.SETTINGS}: has changed meanwhile, so nothing is discarded",
-                hint=f"ssi-failover discard {number} again",
+                hint=f"run it again: ssi-failover discard {number}",
             )
         root_copies.discard_copies(cluster, number)
     print(f"DRBD fills the copy on node {number} again; ssi-failover says how far it is")

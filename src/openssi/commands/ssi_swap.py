@@ -52,7 +52,10 @@ def main(argv: Sequence[str]) -> int:
         if not Console().yes(question, default=True):
             return 1
         if _look(number, device) != disk:  # the answer may take hours
-            raise Error(f"node {number}: {device}: has changed meanwhile", hint=f"onnode {number} lsblk --fs")
+            raise Error(
+                f"node {number}: {device}: has changed meanwhile, so nothing is written",
+                hint=f"onnode {number} lsblk --fs",
+            )
     for step in steps[:-1]:
         _on(number, step)
     return _use(root, number, device)

@@ -76,9 +76,12 @@ def test_a_cluster_that_has_got_root_failover_keeps_its_settings(
     assert configuration.load_cluster(cluster_tree).settings == before
 
 
-def test_an_old_default_does_not_remove_a_new_boot_device(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_old_default_does_not_remove_a_new_boot_device(
+    cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     node = configuration.load_cluster(cluster_tree).node(2)
     changed = replace(node, bootdev="UUID=1-2")
     answer_after(lambda: nodes.change_node(cluster_tree, node, changed, None, print), "2\n\n", monkeypatch)
     assert invoke(monkeypatch, ssi_chnode) == 1
+    assert "has changed it meanwhile" in capsys.readouterr().err
     assert configuration.load_cluster(cluster_tree).node(2) == changed
