@@ -58,8 +58,10 @@ def run_probe(accel: str, timeout: float) -> float:
     """Return the seconds of processor time that a boot sector takes under ``accel``; Error if it does not end in ``timeout`` seconds."""
     with tempfile.TemporaryDirectory() as directory:
         disk = Path(directory, "probe.img")
-        disk.write_bytes(_PROBE_SECTOR.ljust(1 << 20, b"\0"))  # SeaBIOS reads no disk without a whole cylinder
-        argv = [*qemu_command("probe", memory_mib=64, accel=accel), "-drive", f"file={disk},format=raw,if=virtio"]
+        disk.write_bytes(_PROBE_SECTOR)
+        os.truncate(disk, 1 << 20)  # SeaBIOS reads no disk without a whole cylinder
+        drive = f"file={str(disk).replace(',', ',,')},format=raw,if=virtio"
+        argv = [*qemu_command("probe", memory_mib=64, accel=accel), "-drive", drive]
         with Machine("probe", argv, disk.parent) as machine:
             machine.wait("@", timeout)
             return machine.cpu_seconds()

@@ -121,7 +121,7 @@ def check_kvm(probe: Callable[[], str] = qemu.find_accelerator, device: Path = P
     else:
         cause, remedy = (
             f"{device} exists, but no guest runs under it",
-            "modprobe kvm_intel or kvm_amd; dmesg has the cause",
+            "modprobe kvm_intel or kvm_amd, and see dmesg; a virtual machine needs nested virtualization",
         )
     return Finding("kvm", "slow", f"{cause}: guests are emulated, about ten times slower", remedy)
 
