@@ -37,12 +37,16 @@ def lock_creation(root: Path) -> Iterator[None]:
         yield
 
 
-def create_cluster(root: Path, answers: CheckedAnswers, say: Callable[[str], None]) -> list[str]:
+def create_cluster(
+    root: Path, answers: CheckedAnswers, say: Callable[[str], None], check: Callable[[], None] = lambda: None
+) -> list[str]:
     """Make the tree ``root`` the first node of a cluster; return a line for each program that failed.
 
     If it is killed at any change, the machine still boots as before; the next call continues, undo_creation() reverts.
+    ``check`` is called under the lock, and may refuse by an Error.
     """
     with lock_creation(root):
+        check()
         journal = Journal(root)
         changes = plan_first_node(root, answers, journal)
         commands = [change for change in changes if isinstance(change, CommandChange)]
@@ -50,9 +54,10 @@ def create_cluster(root: Path, answers: CheckedAnswers, say: Callable[[str], Non
     return apply_changes(root, commands, journal, say)  # ssi-ksync takes the cluster's lock itself
 
 
-def undo_creation(root: Path, say: Callable[[str], None]) -> None:
-    """Restore the machine to its state before create_cluster(); without a journal nothing is done."""
+def undo_creation(root: Path, say: Callable[[str], None], check: Callable[[], None] = lambda: None) -> None:
+    """Restore the machine to its state before create_cluster(), which describes ``check``; without a journal nothing is done."""
     with lock_creation(root):
+        check()
         if root == Path("/"):
             _stop_services(say)
         journal = Journal(root)

@@ -60,10 +60,8 @@ def main(argv: Sequence[str]) -> int:
         return 0
     if options.dry_run:
         return _show(root, complete)
-    if asks:
-        if not _confirmed(Console(), complete):
-            return 1
-        _require_same_engine(root, complete)  # the answer may take hours
+    if asks and not _confirmed(Console(), complete):
+        return 1
     return _make(root, complete)
 
 
@@ -254,7 +252,7 @@ def _show(root: Path, complete: CheckedAnswers) -> int:
 
 
 def _make(root: Path, complete: CheckedAnswers) -> int:
-    failed = first_node.create_cluster(root, complete, print)
+    failed = first_node.create_cluster(root, complete, print, lambda: _require_same_engine(root, complete))
     print(*first_node.firewall_lines(complete.nic.name), sep="\n")
     for line in failed:
         print(f"warning: {line}")
@@ -276,19 +274,17 @@ def _undo(root: Path, options: argparse.Namespace) -> int:
     if not journal.entries:
         print("Nothing to undo: ssi-create made nothing here.")
         return 0
-    _require_alone(root, force=options.force)
+    _require_undoable(root, force=options.force)
     question = "Restore the machine as it was before, and remove everything in /cluster and /tftpboot"
-    if prompt.at_console() and not options.yes:
-        if not Console().yes(question, default=False):
-            return 1
-        failover_settings.require_off(root)  # the answer may take hours
-        _require_alone(root, force=options.force)
-    first_node.undo_creation(root, print)
+    if prompt.at_console() and not options.yes and not Console().yes(question, default=False):
+        return 1
+    first_node.undo_creation(root, print, lambda: _require_undoable(root, force=options.force))
     print("The machine is restored. Reboot it.")
     return 0
 
 
-def _require_alone(root: Path, *, force: bool) -> None:
+def _require_undoable(root: Path, *, force: bool) -> None:
+    failover_settings.require_off(root)
     if not configuration.cluster_exists(root):
         return
     cluster = configuration.load_cluster(root)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 from support.clusters import EARTH
 from support.commands import invoke
 
-from openssi.cluster import configuration, failover_settings, nodes, remote_commands
+from openssi.cluster import configuration, failover_settings, first_node, nodes, remote_commands
 from openssi.commands import ssi_chnode, ssi_create, ssi_swap
 from openssi.core import prompt
 
@@ -73,6 +74,33 @@ def test_a_cluster_that_has_got_root_failover_keeps_its_settings(
     answer_after(lambda: path.write_text('device = "UUID=1-2"\n'), "y\n", monkeypatch)
     assert invoke(monkeypatch, ssi_create, *line.split()) == 1
     assert "root failover is on" in capsys.readouterr().err
+    assert configuration.load_cluster(cluster_tree).settings == before
+
+
+@pytest.mark.parametrize(
+    ("line", "says"),
+    [
+        ("--undo", "has other nodes: 2"),
+        ("--undo --force", "root failover is on"),
+        (f"{ANSWERS} --root-failover no --service-address 10.0.0.100", "root failover is on"),
+    ],
+)
+def test_a_cluster_is_checked_again_when_the_lock_was_taken(
+    line: str, says: str, cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    lock_creation = first_node.lock_creation
+
+    def lock_after_another_command(root: Path) -> AbstractContextManager[None]:
+        nodes.add_node(root, EARTH)
+        if "failover" in says:
+            (root / failover_settings.SETTINGS).write_text('device = "UUID=1-2"\n')
+        return lock_creation(root)
+
+    nodes.remove_node(cluster_tree, 2)
+    before = configuration.load_cluster(cluster_tree).settings
+    monkeypatch.setattr(first_node, "lock_creation", lock_after_another_command)
+    assert invoke(monkeypatch, ssi_create, "--yes", *line.split()) == 1
+    assert says in capsys.readouterr().err
     assert configuration.load_cluster(cluster_tree).settings == before
 
 
