@@ -337,7 +337,7 @@ def finish_removal(root: Path) -> None:
 
 def remove_configuration(root: Path) -> None:
     """Remove what write_configuration() and make_images() have made for the next boot; for the rest see finish_removal()."""
-    for name in (failover_settings.SETTINGS, failover_settings.LOCK, failover_settings.DEFERRED):
+    for name in (failover_settings.SETTINGS, failover_settings.DEFERRED):
         (root / name).unlink(missing_ok=True)
     shutil.rmtree(root / CONFIGURATION, ignore_errors=True)
     for path in (root / LAYER, root / failover_settings.KEY, *(root / "boot").glob(f"*@{failover_settings.VARIANT}")):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from openssi.cluster import power_control
 from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster, lock_cluster
+from openssi.cluster.configuration import Cluster, load_cluster, lock_cluster
 from openssi.core import config
 from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
@@ -164,9 +164,9 @@ def read_failover_settings(root: Path) -> FailoverSettings | None:
 def lock_members(root: Path, *, dry: bool = False) -> AbstractContextManager[None]:
     """Return the lock to hold from reading the table until the members' boot devices and engine follow it: an older table would undo a change of the members.
 
-    It holds nothing if ``dry``, or while root failover is off.
+    It holds nothing if ``dry``, or in a cluster that does not allow root failover.
     """
-    if dry or not (root / SETTINGS).exists():
+    if dry or not ((root / SETTINGS).exists() or load_cluster(root).settings.root_failover):
         return nullcontext()
     return lock_cluster(root, name=LOCK)
 

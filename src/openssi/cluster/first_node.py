@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from openssi.cluster import cdsl, configuration, fstab
+from openssi.cluster import cdsl, configuration, failover_settings, fstab
 from openssi.cluster.answers import CheckedAnswers
 from openssi.cluster.changes import CommandChange, apply_changes
 from openssi.cluster.first_node_plan import plan_first_node
@@ -30,8 +30,11 @@ FIREWALL = (
 
 @contextmanager
 def lock_creation(root: Path) -> Iterator[None]:
-    """Hold the lock of creation and undoing during the block, and the cluster lock if the tree is a cluster's."""
+    """Hold the lock of creation and undoing during the block, and those of the members and of the cluster if the tree is a cluster's."""
     with files.lock_file(root / LOCK, timeout=files.HOLDER_S), ExitStack() as stack:
+        # Not by lock_members(), which reads the settings: they may be damaged, and are repaired here.
+        if (root / failover_settings.LOCK).exists():
+            stack.enter_context(configuration.lock_cluster(root, name=failover_settings.LOCK))
         if configuration.cluster_exists(root):
             stack.enter_context(configuration.lock_cluster(root))
         yield

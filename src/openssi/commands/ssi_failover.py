@@ -13,6 +13,7 @@ from openssi.cluster import (
     engine_votes,
     failover,
     failover_engine,
+    failover_members,
     failover_settings,
     failover_state,
     failover_update,
@@ -116,8 +117,9 @@ def main(argv: Sequence[str]) -> int:
         _CONVERSIONS[options.action](root, print, dry=options.dry_run)
         return 0
     first = configuration.load_cluster(root).init_node.number
+    switches = options.action == "off" or (options.action == "on" and not (root / failover_settings.SETTINGS).exists())
     # Only the init node knows whether the engine serves the root: others boot without it, or wait for the restart with it.
-    if (options.action == "off" or options.copy) and configuration.this_node_number(root) not in (None, first):
+    if (switches or options.copy) and configuration.this_node_number(root) not in (None, first):
         return remote_commands.forward_command(first, ["ssi-failover", *argv])
     writes = options.action in ("on", "off", "update") and not options.dry_run
     # A lost login must not leave a node switched off, or root failover half on.
@@ -256,6 +258,8 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
 def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
     if present is None:
         cluster.require_root_failover("on")
+        if failover_settings.is_member(cluster.root):
+            raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
     settings = present or FailoverSettings(failover.find_root_device())
     if options.witness:
         settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))

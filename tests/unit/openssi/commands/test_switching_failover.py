@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import signal
 from dataclasses import replace
@@ -26,6 +27,7 @@ from openssi.cluster import (
 )
 from openssi.cluster.failover_engine import EngineMember
 from openssi.cluster.failover_settings import Copy
+from openssi.cluster.journal import Journal
 from openssi.commands import record_transitions, refresh, renew_layer
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -146,6 +148,40 @@ def test_root_failover_stays_off_while_the_answer_to_it_is_no(
     assert call("ssi-failover on", monkeypatch) == 1
     assert "ssi-create --root-failover yes" in capsys.readouterr().err
     assert failover_settings.read_failover_settings(cluster_tree) is None
+
+
+def test_root_failover_is_switched_on_where_the_root_is_a_disk(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    failover.remove_configuration(engine.root)
+    monkeypatch.setattr(remote_commands, "forward_command", forward := Mock(return_value=0))
+    (engine.root / "run/ssi").mkdir(parents=True)
+    files.write_file(engine.root / "run/ssi/nodenum", "2\n")
+    assert call("ssi-failover on --witness 3", monkeypatch) == 0
+    forward.assert_called_once_with(1, ["ssi-failover", "on", "--witness", "3"])
+    # After off, the engine still serves it.
+    files.write_file(engine.root / "run/ssi/nodenum", "1\n")
+    (engine.root / "run/ssi/failover").touch()
+    assert call("ssi-failover on --witness 3", monkeypatch) == 1
+    assert failover_members.PENDING_END in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "line", ["ssi-failover on --witness 3", "ssi-chnode 4 --failover", "ssi-create --undo --force"]
+)
+def test_the_members_do_not_change_while_root_failover_is_switched_on(
+    line: str, failover_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def plan(*_: object, **__: object) -> None:
+        raise Error(f"held by {(failover_tree / failover_settings.LOCK).read_text()}")
+
+    failover.remove_configuration(failover_tree)
+    monkeypatch.setattr(failover, "find_root_device", lambda: SETTINGS.device)
+    monkeypatch.setattr(failover_update, "plan_failover_update", plan)
+    monkeypatch.setattr(failover_update, "plan_table_change", plan)
+    monkeypatch.setattr(Journal, "undo", plan)
+    assert call(line, monkeypatch) == 1
+    assert re.search(f"held by .* pid {os.getpid()} ", capsys.readouterr().err)
 
 
 def test_generators_and_rc_local_that_would_run_nowhere_are_named(
