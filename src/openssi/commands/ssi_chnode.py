@@ -164,7 +164,7 @@ def _difference(cluster: Cluster, node: Node, changed: Node, options: argparse.N
     lines = []
     if changed != node or options.nodename:
         lines = differences.change_difference(cluster, changed, options.nodename)
-    if options.device and options.device != "none" and node != cluster.init_node:
+    if options.device and options.device != "none" and localboot.has_boot_device(cluster, changed):
         lines.append(f"! node {node.number}: kernels, initrds and GRUB onto {options.device}")
     return lines
 

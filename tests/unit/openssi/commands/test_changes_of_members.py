@@ -58,6 +58,14 @@ def test_a_member_s_former_boot_device_is_named(
     assert "if UUID=aa still exists, erase it" in warnings and "UUID=bb" not in warnings
 
 
+def test_a_dry_run_names_the_boot_device_of_the_init_node(
+    engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call("ssi-chnode 1 --device UUID=aa --dry-run", monkeypatch) == 0
+    assert "GRUB onto UUID=aa" in capsys.readouterr().out
+    assert call("ssi-chnode 1 --device UUID=aa", monkeypatch) == 0 and engine.asked("boot device") == [1]
+
+
 @pytest.mark.parametrize("leave", ["ssi-chnode 4 --no-failover", "ssi-rmnode 4 --force"])
 def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
     leave: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
