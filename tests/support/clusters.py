@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -36,11 +37,18 @@ def make_cluster(root: Path, failover: bool = False) -> Path:
 
 
 def make_members(root: Path) -> Cluster:
-    """A cluster whose nodes 1 and 2 may serve the root, and node 3 may not."""
+    """A cluster whose nodes 1 and 2 may serve the root, and node 3 may not. Each has a boot device."""
     make_cluster(root, failover=True)
     nodes.add_node(root, NodeRequest(2, "52:54:00:00:00:02", "10.0.0.2", "P", "earth", failover=True))
     nodes.add_node(root, NodeRequest(3, "52:54:00:00:00:03", "10.0.0.3", "P", "mars"))
+    give_boot_devices(root)
     return configuration.load_cluster(root)
+
+
+def give_boot_devices(root: Path) -> None:
+    """Write UUID=NUMBER into the table as the boot device of each node."""
+    lines = [replace(node, bootdev=f"UUID={node.number}").line for node in configuration.load_cluster(root).nodes]
+    (root / configuration.TABLE).write_text("".join(lines))
 
 
 def create_cluster(root: Path, failover: bool = False) -> Path:

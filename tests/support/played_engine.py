@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -35,13 +35,12 @@ LAYER = "var/lib/openssi/failover.img"
 
 def make_failover_tree(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Root failover is on: nodes 1 and 2 may serve the root, node 3 votes, and node 4 is no member."""
-    cluster = clusters.make_members(tree)
-    table = "".join(replace(node, bootdev=f"UUID={node.number}").line for node in cluster.nodes)
-    (tree / "etc/clustertab").write_text(table)
+    clusters.make_members(tree)
     nodes.add_node(tree, NodeRequest(4, "52:54:00:00:00:04", "10.0.0.4", "P", "venus"))
     (tree / failover_settings.SETTINGS).write_text(SETTINGS.text)
     (tree / failover_settings.LOCK).touch(0o600)
-    files.write_file(tree / LAYER, cpio.pack_cpio([cpio.file_entry("etc/failover.members", MEMBERS)], date=0))
+    layer = [cpio.file_entry("etc/failover.members", MEMBERS), cpio.file_entry("etc/failover.conf", b"watchdog=5\n")]
+    files.write_file(tree / LAYER, cpio.pack_cpio(layer, date=0))
     monkeypatch.setenv("OPENSSI_ROOT", str(tree))
     monkeypatch.setattr(obstacles, "require_free_addresses", lambda *_: None)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: MEMBERS.decode().splitlines())

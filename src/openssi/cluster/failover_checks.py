@@ -25,6 +25,8 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
     """
     settings = failover_settings.read_failover_settings(cluster.root)
     deferred = (cluster.root / failover_settings.DEFERRED).exists()
+    if settings:
+        yield from failover_settings.list_missing_devices(cluster, settings)
     if thorough and settings and not deferred and not failover.is_layer_current(cluster, settings):
         yield "the members' boot image has older programs than this system", "ssi-failover update"
     if settings and root_disk_boot.is_grub_in_place(cluster.root):

@@ -8,7 +8,7 @@ from pathlib import Path
 from openssi.cluster import configuration, failover_settings, moved_filesystems, remote_commands
 from openssi.cluster.clustertab import Node
 from openssi.cluster.configuration import Cluster
-from openssi.cluster.engine_members import MEMBERS_HINT, EngineView, parse_engine_view
+from openssi.cluster.engine_members import MEMBERS_HINT, EngineView, parse_engine_view, query_engine_view
 from openssi.cluster.failover_settings import IN_LAYER, LAYER, LAYER_SETTINGS, MEMBERS
 from openssi.core import run
 from openssi.core.errors import Error
@@ -29,7 +29,7 @@ def require_no_member(root: Path, number: int) -> None:
 def check_member_change(root: Path, old: Node, new: Node) -> None:
     """Raise Error if the line ``new`` takes from a member what the engine relies on, or lets a node serve a root that it cannot have."""
     if new.initnode and not old.initnode:
-        require_root_copy(root, new.number)
+        require_able_to_serve(root, new)
     readdressed, unbootable = new.ip != old.ip, old.bootdev and not new.bootdev
     # After ssi-failover off the engine runs until the restart, and is told nothing any more.
     demoted = old.initnode and not new.initnode and failover_settings.read_failover_settings(root) is None
@@ -43,13 +43,24 @@ def check_member_change(root: Path, old: Node, new: Node) -> None:
             raise Error(f"node {old.number}: a member of root failover: {reason}", hint=MEMBERS_HINT)
 
 
-def require_root_copy(root: Path, number: int) -> None:
-    """Raise Error if DRBD mirrors the root between two nodes, and node ``number`` is neither."""
+def explain_no_init_flag(root: Path, number: int, bootdev: str | None = None) -> str:
+    """Return why node ``number`` cannot get the init flag while root failover is on; an empty text if it can.
+
+    With a ``bootdev`` it would join at once, and plan_table_change() asks the running engine.
+    """
     settings = failover_settings.read_failover_settings(root)
     if settings and not settings.partitions_of(number):
-        raise Error(
-            f"node {number}: has no copy of the root: DRBD mirrors it between two other nodes", hint=MEMBERS_HINT
-        )
+        return "has no copy of the root: DRBD mirrors it between two other nodes"
+    is_pair = bootdev is None and (view := read_next_view(root)) and view.pair
+    if is_pair and query_engine_view(configuration.load_cluster(root).init_node.number):
+        return "cannot become a member while root failover runs on two nodes without a witness"
+    return ""
+
+
+def require_able_to_serve(root: Path, node: Node) -> None:
+    """Raise Error if explain_no_init_flag() has a reason against ``node``."""
+    if reason := explain_no_init_flag(root, node.number, node.bootdev):
+        raise Error(f"node {node.number}: {reason}", hint=MEMBERS_HINT)
 
 
 def list_next_steps(node: Node) -> Iterator[str]:
@@ -106,7 +117,7 @@ def require_members_for_start(cluster: Cluster, living: Collection[int]) -> None
     settings = failover_settings.read_failover_settings(cluster.root)
     if settings is None:
         return
-    members = [node for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)]
+    members = [node for node in cluster.nodes if node.bootdev and failover_settings.takes_part(cluster.root, node)]
     absent = [node.number for node in members if node.number not in living]
     lacks_copy = settings.copies and any(settings.partitions_of(number) for number in absent)
     if absent and (lacks_copy or 2 * len(absent) >= len(members) + bool(settings.witness_host)):

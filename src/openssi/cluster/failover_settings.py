@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Sized
+from collections.abc import Iterator, Sized
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -144,6 +144,10 @@ class FailoverSettings:
         """The device that the serving node mounts."""
         return self.volumes.get("", self.device)
 
+    def is_candidate(self, node: Node) -> bool:
+        """Return True if ``node`` has the init flag or is a witness. With a boot device it is a member."""
+        return node.initnode or node.number in self.witnesses
+
     def is_pair(self, members: Sized) -> bool:
         """Return True if two ``members`` have no witness. There is no majority then, so a watchdog fences nobody."""
         return len(members) == 2 and not self.witness_host
@@ -202,20 +206,30 @@ def find_layer_root(root: Path) -> Path:
 
 
 def takes_part(root: Path, node: Node) -> bool:
-    """Return True if ``node`` boots with the HA layer from now on."""
+    """Return True if ``node`` boots with the HA layer from now on, or will when it has a boot device."""
     settings = read_failover_settings(root)
-    return settings is not None and (node.initnode or node.number in settings.witnesses)
+    return settings is not None and settings.is_candidate(node)
+
+
+def list_missing_devices(cluster: Cluster, settings: FailoverSettings) -> Iterator[tuple[str, str]]:
+    """Yield text and remedy for each node that would be a member if it had a boot device."""
+    for node in cluster.nodes:
+        if settings.is_candidate(node) and node.bootdev is None:
+            yield (
+                f"node {node.number}: has no boot device of its own, and nobody serves boot files before there is a root",
+                f"ssi-chnode {node.number} --device DEVICE{', or --no-failover' if node.initnode else ''}",
+            )
 
 
 def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
-    """Return the nodes that vote; Error unless two can serve the root."""
+    """Return the nodes that vote: the candidates that have a boot device. Error unless two can serve the root."""
     for number in settings.witnesses:
         cluster.node(number)
-    able = [node for node in cluster.nodes if node.initnode]
-    members = [node for node in cluster.nodes if node.initnode or node.number in settings.witnesses]
+    members = [node for node in cluster.nodes if settings.is_candidate(node) and node.bootdev]
+    able = [node for node in members if node.initnode]
     if len(able) < 2:
         raise Error(
-            f"one node can serve the root, node {able[0].number}: expected two",
+            f"one node can serve the root, node {(able or [cluster.init_node])[0].number}: expected two",
             hint="ssi-chnode N --failover, for a node whose machine reaches the root's disk",
         )
     if settings.copies and {copy.node for copy in settings.copies} != {node.number for node in able}:

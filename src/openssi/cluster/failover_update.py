@@ -66,13 +66,9 @@ def plan_failover_update(
     With ``new_copies`` the caller prepares the copies of ``settings`` before it applies the change.
     """
     failover.require_shared_boot(cluster.root)
+    for text, remedy in failover_settings.list_missing_devices(cluster, settings):
+        raise Error(text, hint=remedy)
     members = failover_settings.list_members(cluster, settings)
-    for node in members:
-        if node.bootdev is None:
-            raise Error(
-                f"node {node.number}: has no boot device of its own, and nobody serves boot files before there is a root",
-                hint=f"ssi-chnode {node.number} --device DEVICE{', or --no-failover' if node.initnode else ''}",
-            )
     running = engine_members.query_engine_view(cluster.init_node.number)
     # Settings that were saved before off: external metadata do not tell what was written since without DRBD.
     if settings.copies and not (new_copies or running or (cluster.root / failover_settings.LAYER).exists()):

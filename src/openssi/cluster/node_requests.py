@@ -40,10 +40,11 @@ def check_request(cluster: Cluster, request: NodeRequest) -> Node:
         clustertab.check_boot_protocol(request.protocol)
     except ValueError as problem:
         raise Error(str(problem)) from None
+    node = Node(number, ip, mac, request.protocol, initnode=request.failover)
     if request.failover:
         cluster.require_root_failover(f"node {number}")
-        failover_members.require_root_copy(cluster.root, number)
-    return Node(number, ip, mac, request.protocol, initnode=request.failover)
+        failover_members.require_able_to_serve(cluster.root, node)
+    return node
 
 
 def check_requests(cluster: Cluster, requests: Iterable[NodeRequest]) -> list[Node]:

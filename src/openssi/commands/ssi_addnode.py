@@ -192,7 +192,10 @@ def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Nod
     )
     failover = bool(options.failover)
     if cluster.settings.root_failover and options.failover is None:
-        failover = console.yes("Root failover: does this node reach the root's disk", default=False)
+        if reason := failover_members.explain_no_init_flag(cluster.root, number):
+            console.say(f"It will be an ordinary node, since it {reason}.")
+        else:
+            failover = console.yes("Root failover: does this node reach the root's disk", default=False)
     request = NodeRequest(number, mac, ip, protocol, name, failover)
     node = node_requests.check_request(cluster, request)
     console.say(f"  {name}: {node.line.strip()}")

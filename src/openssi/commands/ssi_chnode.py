@@ -59,6 +59,8 @@ def main(argv: Sequence[str]) -> int:
         if not prompt.at_console():
             raise Error("no node named", hint="ssi-chnode NODE --device DEVICE")
         shown = _ask(configuration.load_cluster(root), Console(), options)
+    elif options.failover and not options.device and not options.dry_run and prompt.at_console():
+        shown = _ask_missing_device(configuration.load_cluster(root), Console(), options)
     with failover_settings.lock_members(root, dry=options.dry_run):
         cluster = configuration.load_cluster(root)
         if shown and shown not in cluster.nodes:  # the answers may take hours
@@ -177,9 +179,22 @@ def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Nod
     default = others[0] if len(others) == 1 else None
     options.node = str(console.ask("Node", lambda text: cluster.find(text).number, default))
     node = cluster.find(options.node)
-    present = node.bootdev or "none"
-    options.device = console.ask("Local boot device (none: it boots from the network)", _device, present)
+    options.device = _ask_device(console, node)
     return node
+
+
+def _ask_missing_device(cluster: Cluster, console: Console, options: argparse.Namespace) -> Node:
+    """Ask a node that is to serve the root for a boot device, if it has none; return the node as it was."""
+    node = cluster.find(options.node)
+    if node.bootdev is None:
+        node_requests.check_changed_node(cluster, _changed_node(cluster, node, None, options), options.nodename)
+        console.say(f"To take over the root, node {node.number} needs a boot device: now, or later with --device.")
+        options.device = _ask_device(console, node)
+    return node
+
+
+def _ask_device(console: Console, node: Node) -> str:
+    return console.ask("Local boot device (none: it boots from the network)", _device, node.bootdev or "none")
 
 
 def _device(text: str) -> str:

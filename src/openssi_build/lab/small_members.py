@@ -107,7 +107,10 @@ def ask_engine(machine: Machine, online: str) -> int:
 
 def list_nodes(roles: str) -> list[Node]:
     """Return a node for each letter of ``roles``, from node 1 on: s can serve the root, w is a witness."""
-    return [Node(n, f"10.10.0.{n}", machine_mac(n), initnode=role == "s") for n, role in enumerate(roles, start=1)]
+    return [
+        Node(n, f"10.10.0.{n}", machine_mac(n), initnode=role == "s", bootdev="LABEL=boot")
+        for n, role in enumerate(roles, start=1)
+    ]
 
 
 NODES = list_nodes("ssw")

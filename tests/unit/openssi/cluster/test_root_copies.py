@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+from support import clusters
 from support.tools import ROOT
 
 from openssi.cluster import (
@@ -252,6 +253,7 @@ def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: 
     ]
     assert 'name="device" value="/dev/drbd0"' in texts["etc/failover.cib"]
     nodes.add_node(cluster.root, NodeRequest(4, "52:54:00:00:00:04", "10.0.0.4", "P", "venus", failover=True))
+    clusters.give_boot_devices(cluster.root)
     with pytest.raises(Error, match="expected those two that have a copy"):
         failover_settings.list_members(configuration.load_cluster(cluster.root), settings)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import signal
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -42,9 +41,7 @@ REPORT = b"""<pacemaker-result><summary><cluster_options maintenance-mode="%b"/>
 @pytest.fixture(autouse=True)
 def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nodes 1 and 2 may serve the root, and all three have a boot device; root failover is off."""
-    cluster = clusters.make_members(tmp_path)
-    table = "".join(replace(node, bootdev=f"UUID={node.number}").line for node in cluster.nodes)
-    (tmp_path / "etc/clustertab").write_text(table)
+    clusters.make_members(tmp_path)
     (tmp_path / "etc/fstab").write_text("")
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
     monkeypatch.setattr(failover, "find_root_device", lambda: DISK)

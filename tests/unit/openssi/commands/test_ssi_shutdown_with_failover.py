@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support import clusters
 from support.commands import invoke
 from support.played_machines import VERBS, Machines
 
@@ -191,6 +192,7 @@ def test_the_cluster_is_not_restarted_if_it_would_wait_for_a_lost_member(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     (machines.root / failover_settings.SETTINGS).write_text(settings.text)
+    clusters.give_boot_devices(machines.root)
     monkeypatch.setattr(failover_settings, "takes_part", lambda _, node: node.number in (1, 2, *settings.witnesses))
     machines.off = {2}
     assert invoke(monkeypatch, ssi_shutdown, *line.split()) == status
