@@ -29,6 +29,8 @@ _WRITTEN = r"^\[ *([\d.]+)\] WRITTEN "
 _EVERY_S = 0.1  # each node writes a file
 _MONITOR_S = 12  # until the server has noted the connections of its clients
 _MOVE = "crm_resource --resource root --move"
+# Each of these calls waits for the end of the grace period, unlike a write to a file that is open.
+_CALLS = "set -C && exec 9>/new && /lib/ld --library-path /lib /lib/flock 9 && mv /new /renamed && echo '<5>RENAMED'"
 _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
 
@@ -118,7 +120,7 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
         rows.append(BenchRow(f"{profile.name}: served again", served, "three nodes' bar", _BAR_S, "s"))
     return [
         *rows,
-        BenchRow(f"{profile.name}: programs go on after that", more, "at most", 3, "s", 1.0),
+        BenchRow(f"{profile.name}: O_EXCL, lock and rename after that", more, "at most", 3, "s", 1.0),
     ]
 
 
@@ -179,15 +181,16 @@ def _find_longest_pause(console: str) -> float:
 
 
 def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
-    """Cut the power of the node ``server``; return the seconds until another one serves the root, and from then until a node has written."""
+    """Cut the power of the node ``server``; return the seconds until another one serves the root, and from then until a node has done _CALLS."""
     other = members.lab.machines[3 - server]
-    writer = members.lab.machines.get(3, other)
+    client = members.lab.machines.get(3, other)
     time.sleep(_MONITOR_S)
     members.lab.machines[server].kill()
     begin = time.monotonic()
+    client.send(f"start {_CALLS}\n")
     other.wait(SERVES, _LIMIT_S)
     served = time.monotonic()
-    _wait_for_writer(writer)
+    client.wait(r"\] RENAMED", _LIMIT_S)
     return served - begin, time.monotonic() - served
 
 
