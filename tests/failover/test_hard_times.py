@@ -45,7 +45,7 @@ BLOCKED = (
     'for stack in $(grep -ls " nfs4\\?_" /proc/[0-9]*/task/*/stack); do task=${stack%/*}; whose=system; '
     '[ "$(readlink $task/ns/mnt)" != "$(readlink /proc/self/ns/mnt)" ] || whose=layer; echo "<5>BLOCKED $whose $(cat $task/comm)"; done'
 )
-# One program takes memory until the kernel kills it; the other writes through this node's own NFS server, which needs memory for that.
+# One program takes memory until the kernel kills it; the other writes to the root, whose NFS server needs memory for that.
 HOGS = ("tail /dev/zero; sleep 5", "dd if=/dev/zero of=/large bs=1M count=30 conv=fsync")
 
 
@@ -108,15 +108,17 @@ def test_no_call_fails_and_nobody_is_fenced_when_the_server_is_switched_off_in_o
     assert (failures, ask_layer(third, fences)) == ([], before)
 
 
-def test_a_server_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(lab: Lab) -> None:
+@pytest.mark.parametrize("role", ["witness", "server"])
+def test_a_member_that_lacks_memory_for_ten_minutes_neither_hangs_nor_is_reset(lab: Lab, role: str) -> None:
+    """The witness is the control: its root is on another machine, so a failure of the server alone is one of loopback NFS."""
     number = find_server(lab)
-    server = lab.machines[number]
+    member = lab.machines[number if role == "server" else 3]
     for hog in HOGS:
-        server.send(f"start until [ -e /run/enough ]; do {hog}; done 2>/dev/null\n")
+        member.send(f"start until [ -e /run/enough ]; do {hog}; done 2>/dev/null\n")
     expect_no_reset(lab, PRESSURE_S)
     wait_for_writers(lab)
-    server.send("start touch /run/enough\n")
-    assert set(re.findall(r"Out of memory: Killed process \d+ \((\S+)\)", server.text)) == {"tail"}
+    member.send("start touch /run/enough\n")
+    assert set(re.findall(r"Out of memory: Killed process \d+ \((\S+)\)", member.text)) == {"tail"}
     assert find_server(lab) == number
 
 
