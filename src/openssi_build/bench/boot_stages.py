@@ -37,9 +37,12 @@ def time_boot(lab: Lab, number: int, argv: Sequence[str]) -> dict[str, float]:
 
 
 def compare_boots(
-    sides: Mapping[str, Callable[[], dict[str, float]]], bar: float, times: int, say: Callable[[str], None]
+    sides: Mapping[str, Callable[[], dict[str, float]]], bar: float | None, times: int, say: Callable[[str], None]
 ) -> list[BenchRow]:
-    """Return the medians of ``times`` calls of time_boot() on each of two ``sides``; the second is the peer, and ``bar`` is for the sum."""
+    """Return the medians of ``times`` calls of time_boot() on each of two ``sides``; the second is the peer.
+
+    ``bar`` becomes that of the sum's row.
+    """
     boots = []
     for name in [*sides] * times:
         boots.append(sides[name]())

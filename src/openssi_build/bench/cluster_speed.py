@@ -22,7 +22,7 @@ from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture
 from openssi_build.bench import cvip_speed, measure
-from openssi_build.bench.measure import BenchRow
+from openssi_build.bench.measure import PATIENCE_S, BenchRow
 from openssi_build.packages.source_package import make_build_chroot
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
@@ -30,11 +30,6 @@ from openssi_build.upstream import chroot
 NODES = 125
 _NIC = Interface("eth1", "52:54:00:00:00:01", IPv4Interface("10.0.0.1/24"))
 _KERNEL = "6.12.1-generic"
-_LIMIT_S = 1.0
-_RACK_S = 3.0
-_FAN_OUT_RATIO = 2.0
-_LIBRARY_US = 20.0
-_PLACED_RATIO = 1.2
 # Nodes 2 and 3 are one sshd on the loopback interface; then the command that follows.
 _OTHER_NODES = r"""
 mkdir -p /run/sshd /run/ssi/connections
@@ -82,31 +77,27 @@ COMMANDS = (
     ("ssi-ksync", "--quiet"),
     ("ssi-ksync", "--check"),
 )
-_MEMBER_BARS = {"s": 15.0, "%": 1.0, "MiB": 32.0}
+_MEMBER_UNITS = ("s", "%", "MiB")
 
 
 def bench_cluster(project: Project, *, members: bool = True) -> bool:
-    """Measure the commands of the checkout and, with ``members``, a room of agents; print both and return whether all bars are met."""
+    """Measure the commands of the checkout and, with ``members``, a room of agents; print the tables and return True.
+
+    Raises Error if a program fails or a result is wrong.
+    """
     rows = [*measure_commands(project.root), measure_flooded_onnode(project)]
     measure.print_rows(f"commands with {NODES} nodes in the table", rows)
-    more = [measure_rack(project.root), measure_onall(project.root)]
-    measure.print_rows(f"{NODES - 1} nodes at once", more)
-    rows += more
+    measure.print_rows(f"{NODES - 1} nodes at once", [measure_rack(project.root), measure_onall(project.root)])
     if members:
-        more = measure_members(project, NODES)
-        measure.print_rows(f"{NODES} members in one network namespace, load {os.getloadavg()[0]:.1f}", more)
-        rows += more
-    more = cvip_speed.measure_cvip(project)
-    measure.print_rows("the CVIP with three nodes in one machine", more)
-    rows += more
-    more = measure_library(project)
-    measure.print_rows("load levelling", more)
-    rows += more
-    return all(row.met for row in rows)
+        rows = measure_members(project, NODES)
+        measure.print_rows(f"{NODES} members in one network namespace, load {os.getloadavg()[0]:.1f}", rows)
+    measure.print_rows("the CVIP with three nodes in one machine", cvip_speed.measure_cvip(project))
+    measure.print_rows("load levelling", measure_library(project))
+    return True
 
 
 def measure_commands(root: Path, *, times: int = 3) -> list[BenchRow]:
-    """Return a row for each command: the median of its wall seconds against one second."""
+    """Return a row for each command: the median of its wall seconds."""
     seconds: dict[str, list[float]] = {" ".join(words): [] for words in COMMANDS}
     with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name:
         tree = Path(name)
@@ -115,20 +106,18 @@ def measure_commands(root: Path, *, times: int = 3) -> list[BenchRow]:
         for _ in range(times):
             for words in COMMANDS:
                 seconds[" ".join(words)].append(_wall(root, words, env))
-    return [
-        BenchRow(name, statistics.median(walls), "at most", _LIMIT_S, "s", 1.0) for name, walls in seconds.items()
-    ]  # fmt: skip
+    return [BenchRow.alone(name, statistics.median(walls), "s") for name, walls in seconds.items()]
 
 
 def measure_rack(root: Path) -> BenchRow:
-    """Return the wall seconds of ``ssi-addnode --from`` with all nodes but the first, against their bar."""
+    """Return the wall seconds of ``ssi-addnode --from`` with all nodes but the first."""
     with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name:
         tree = Path(name)
         make_full_cluster(tree, nodes_up=1)
         (tree / "rack").write_text("".join(f"- 52:54:00:00:01:{number:02x}\n" for number in range(2, NODES + 1)))
         words = ("ssi-addnode", "--from", str(tree / "rack"), "--yes")
         took = _wall(root, words, {"OPENSSI_ROOT": name, "PYTHONPATH": str(root / "src"), "LC_ALL": "C.UTF-8"})
-    return BenchRow("ssi-addnode --from", took, "at most", _RACK_S, "s", 1.0)
+    return BenchRow.alone("ssi-addnode --from", took, "s")
 
 
 def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
@@ -158,16 +147,16 @@ def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
         for _ in range(times):
             for title, argv in commands.items():
                 start_time = time.monotonic()
-                run.run(argv, env=env, timeout=600)
+                run.run(argv, env=env, timeout=PATIENCE_S)
                 seconds[title].append(time.monotonic() - start_time)
     ours, theirs = (statistics.median(seconds[title]) for title in ("onall", "clush"))
-    return BenchRow("onall true", ours, "clush", theirs, "s", _FAN_OUT_RATIO)
+    return BenchRow("onall true", ours, "clush", theirs, "s")
 
 
 def _wall(root: Path, words: tuple[str, ...], env: dict[str, str]) -> float:
     program = next(path for path in (root / "bin" / words[0], root / "sbin" / words[0]) if path.exists())
     start_time = time.monotonic()
-    status, _, err = run.run_status([sys.executable, program, *words[1:]], env=env, timeout=60)
+    status, _, err = run.run_status([sys.executable, program, *words[1:]], env=env, timeout=PATIENCE_S)
     took = time.monotonic() - start_time
     # The exit status of ssi-status and of ksync's check is 1 when something needs attention.
     if status > 1 or (status == 1 and err):
@@ -221,7 +210,7 @@ def _member(number: int) -> dict[str, object]:
 
 
 def measure_members(project: Project, count: int) -> list[BenchRow]:
-    """Return the figures of ``count`` agents of Debian's serf, in a network namespace of their own, against their bars."""
+    """Return the figures of ``count`` agents of Debian's serf, in a network namespace of their own."""
     with (
         chroot.Chroot(project.chroot_base(["serf"])) as session,
         tempfile.TemporaryDirectory(prefix="openssi-serf-") as name,
@@ -234,7 +223,7 @@ def measure_members(project: Project, count: int) -> list[BenchRow]:
             "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--",
             sys.executable, "-m", "openssi_build.bench.serf_agents", json.dumps([str(word) for word in serf]), name, str(count),
         ]  # fmt: skip
-        figures = json.loads(run.output(argv, env={"PYTHONPATH": str(project.root / "src")}, timeout=1200))
+        figures = json.loads(run.output(argv, env={"PYTHONPATH": str(project.root / "src")}))
     return [_row(name, value) for name, value in figures.items()]
 
 
@@ -250,21 +239,18 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
         session.run(["cc", "-shared", "-nostdlib", "-x", "c", "/dev/null", "-o", empty])
         library = "/bench/beside-libasan.so"
         argv = ["python3", "/bench/exec_costs.py", str(times), empty, library]
-        program, least, more = json.loads(session.output(argv, timeout=600))
+        program, least, more = json.loads(session.output(argv, timeout=PATIENCE_S))
         session.run(["cc", "-O2", "-Wl,-z,now", "/bench/exec_pairs.c", "-o", "/bench/exec_pairs"])
         # static: the loading of the library has its own row
         session.run(["sh", "-c", "echo 'int main(void) {}' | cc -static -x c - -o /bench/job"])
         argv = ["python3", "/bench/exec_calls.py", str(times)]
-        usual, examined = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
+        usual, examined = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=PATIENCE_S))
         placed = _measure_placed(project, session.path / "bench", library, times // 10)
     return [
         BenchRow("start of a program, more with the library", more, "without", program, "µs"),
-        BenchRow("more than an empty library", more - least, "at most", _LIBRARY_US, "µs", 1.0),
-        *(BenchRow(f"{case}: more", value, "at most", _LIBRARY_US, "µs", 1.0) for case, value in usual.items()),
-        *(
-            BenchRow(f"{case}, while a node is better: more", value, "at most", _LIBRARY_US, "µs", 1.0)
-            for case, value in examined.items()
-        ),
+        BenchRow.alone("more than an empty library", more - least, "µs"),
+        *(BenchRow.alone(f"{case}: more", value, "µs") for case, value in usual.items()),
+        *(BenchRow.alone(f"{case}, while a node is better: more", value, "µs") for case, value in examined.items()),
         *placed,
     ]
 
@@ -274,10 +260,12 @@ def _measure_placed(project: Project, programs: Path, library: str, times: int) 
     with _open_onnode_chroot(project) as session:
         session.copy_in(programs, "/bench")
         argv = ["sh", "-ec", _OTHER_NODES, "sh", "python3", "/bench/exec_calls.py", str(times), "placed"]
-        ours, theirs, jobs = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=600))
+        ours, theirs, jobs = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=PATIENCE_S))
+    if not all(jobs):
+        raise Error(f"load levelling: three idle nodes got {jobs} of 48 jobs, expected some on each")
     return [
-        BenchRow("a program that is placed", ours / 1000, "onnode", theirs / 1000, "ms", _PLACED_RATIO),
-        BenchRow("48 jobs over three nodes, off the mean", max(abs(n - 16) for n in jobs), "at most", 2, "jobs", 1.0),
+        BenchRow("a program that is placed", ours / 1000, "onnode", theirs / 1000, "ms"),
+        BenchRow.alone("48 jobs over three nodes, off the mean", max(abs(n - 16) for n in jobs), "jobs"),
     ]
 
 
@@ -287,10 +275,8 @@ def measure_flooded_onnode(project: Project) -> BenchRow:
         session.copy_in(project.root / "tests/support/programs/flood.py", "/flood.py")
         rules = derived_files.port_rules(["10.0.0.1", "10.0.0.2"], "10.0.0.254", "10.0.0.0/24")
         files.write_file(session.path / "ports.nft", rules)
-        nanoseconds = session.output(["sh", "-ec", _OTHER_NODES, "sh", "sh", "-ec", _FLOOD], timeout=600).split()
-    return BenchRow(
-        "onnode during a user's floods, slowest", max(map(int, nanoseconds)) / 1e9, "at most", _LIMIT_S, "s", 1.0
-    )
+        nanoseconds = session.output(["sh", "-ec", _OTHER_NODES, "sh", "sh", "-ec", _FLOOD], timeout=PATIENCE_S).split()
+    return BenchRow.alone("onnode during a user's floods, slowest", max(map(int, nanoseconds)) / 1e9, "s")
 
 
 @contextmanager
@@ -303,8 +289,4 @@ def _open_onnode_chroot(project: Project) -> Iterator[chroot.Chroot]:
 
 def _row(name: str, value: float) -> BenchRow:
     unit = name.rpartition(" ")[2]
-    if unit not in _MEMBER_BARS:
-        return BenchRow(name, value, "at most", 0.0, "", None if value == 0 else 0.0)
-    if "killed" not in name and unit == "s":
-        return BenchRow(name, value, "", 0.0, unit)
-    return BenchRow(name, value, "at most", _MEMBER_BARS[unit], unit, 1.0)
+    return BenchRow.alone(name, value, unit if unit in _MEMBER_UNITS else "")

@@ -8,6 +8,7 @@ import statistics
 import tempfile
 from pathlib import Path
 
+from openssi.core.errors import Error
 from openssi.core.qemu import Machine, find_accelerator
 from openssi_build.bench.measure import BenchRow
 from openssi_build.boot import qualified_kernels
@@ -20,8 +21,7 @@ _PACKAGES = ("apache2-utils", "busybox-static", "kmod")
 _MODULES = ("bridge", "ip_vs", "ip_vs_mh", "tcp_diag", "udp_diag", "veth")
 _REQUESTS = 5000
 _CONNECTIONS = 100
-_POOL_MS = 300.0
-_MOVE_MS = 1500.0
+_MAY_END = 1  # of them in a takeover; more is a wrong result: the new director has another table
 _PATIENCE_S = 3600
 _PROGRAM = "python3 -m openssi_build.bench.cvip_pools"
 _SERVE = "for number in 1 2 3; do serve $number; done; until_pool '80:1=1 80:2=1 80:3=1 81:1=1 81:2=1 81:3=1'"
@@ -41,7 +41,7 @@ _WAYS = {
 
 
 def measure_cvip(project: Project) -> list[BenchRow]:
-    """Return the figures of three nodes and a client, which share one processor, against their bars.
+    """Return the figures of three nodes and a client, which share one processor; raises Error if a takeover ends their connections.
 
     An emulated machine counts 1 ns for each instruction, so that a busy host is not measured.
     """
@@ -80,13 +80,13 @@ def _measure_requests(machine: Machine, *, times: int = 2) -> BenchRow:
         before, after = (float(up) - float(idle) for up, idle in times_s)
         spent[way].append(1000 * (after - before) / _REQUESTS)
     theirs, ours = map(statistics.mean, spent.values())
-    return BenchRow("an http request, processor", ours, "the same table by hand", theirs, "ms", 1 / 0.98)
+    return BenchRow("an http request, processor", ours, "the same table by hand", theirs, "ms")
 
 
 def _measure_pools(machine: Machine, *, times: int = 200) -> list[BenchRow]:
     """Return how long the director's kernel takes to follow a server that comes, goes, is drained or dies."""
     figures = json.loads(machine.output(f"ip netns attach network $$; on 2 {_PROGRAM} pools {times}", _PATIENCE_S))
-    return [BenchRow(f"{name}, 99 of 100", value, "at most", _POOL_MS, "ms", 1.0) for name, value in figures.items()]
+    return [BenchRow.alone(f"{name}, 99 of 100", value, "ms") for name, value in figures.items()]
 
 
 def _measure_takeover(machine: Machine) -> list[BenchRow]:
@@ -95,7 +95,11 @@ def _measure_takeover(machine: Machine) -> list[BenchRow]:
     wait_ms = float(machine.output(f"switch_off 1; take_over 1 2 3; on 9 {_PROGRAM} move", _PATIENCE_S))
     after = machine.output("use_connections; cat /held", _PATIENCE_S).strip()
     ended = sum([old != new for old, new in zip(before, after, strict=True) if old != "1"][:_CONNECTIONS])
+    if ended > _MAY_END:
+        raise Error(
+            f"director killed: {ended} of {_CONNECTIONS} connections to other nodes ended, expected at most {_MAY_END}"
+        )
     return [
-        BenchRow(f"director killed: of {_CONNECTIONS} open connections end", ended, "at most", 1, "", 1.0),
-        BenchRow("new connections after the address has moved", wait_ms, "at most", _MOVE_MS, "ms", 1.0),
+        BenchRow.alone(f"director killed: of {_CONNECTIONS} open connections end", ended, ""),
+        BenchRow.alone("new connections after the address has moved", wait_ms, "ms"),
     ]

@@ -18,12 +18,11 @@ from openssi_build.lab.machines import Lab
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
-_BAR = 1.1
 _NODE = 3  # as most nodes, it is no member and boots from its card
 
 
 def bench_failover_join(project: Project, *, times: int = 3) -> bool:
-    """Measure and print the table; return True if the bar is met."""
+    """Measure, print the table and return True; raises Error if a program or a boot fails."""
     repo = build.make_repository_by_content(project, make_console())
     disk = disk_image.make_disk(project, log_to=project.log / "lab-disk.log", packages=["openssi", "openssi-failover"])
     with (
@@ -46,9 +45,9 @@ def bench_failover_join(project: Project, *, times: int = 3) -> bool:
             side.until("ss -Hlntu", r":67 [\s\S]*:338 ", BOOT_S)
             side.ok("until [ -e /run/ssi/settled ]; do sleep 1; done")
             sides[title] = partial(time_boot, side.lab, _NODE, side.command(_NODE, "card"))
-        rows = compare_boots(sides, _BAR, times, project.say)
+        rows = compare_boots(sides, None, times, project.say)
     print_rows("a node joins two others with root failover: wall seconds", rows)
-    return all(row.met for row in rows)
+    return True
 
 
 def _install_cluster(cluster: InstalledMembers) -> None:

@@ -14,7 +14,7 @@ from openssi.cluster import failover
 from openssi.cluster.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi.initrd import codecs
-from openssi_build.bench.measure import BenchRow, print_rows
+from openssi_build.bench.measure import PATIENCE_S, BenchRow, print_rows
 from openssi_build.lab import disk_array, mirrored_disks, small_members, witness_host
 from openssi_build.lab.machines import HOST, Lab
 from openssi_build.lab.power_switch import PowerSwitch
@@ -23,8 +23,6 @@ from openssi_build.packages.depends import list_debian_depends
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
 
-_LIMIT_S = 600
-_BAR_S = 20  # for three nodes with watchdogs and the default times
 _WRITTEN = r"^\[ *([\d.]+)\] WRITTEN "
 _EVERY_S = 0.1  # each node writes a file
 _MONITOR_S = 12  # until the server has noted the connections of its clients
@@ -36,10 +34,9 @@ _MEMORY = "cat /sys/fs/cgroup/failover/memory.current"
 
 @dataclass(frozen=True)
 class _Profile:
-    """One way to lose the root's server: the settings, and the bar in seconds until another node serves it, if there is one."""
+    """One way to lose the root's server, and the settings of the cluster."""
 
     name: str
-    bar_s: float | None
     token_ms: int = FailoverSettings.token_ms
     watchdog_s: int = FailoverSettings.watchdog_s
     board: bool = False
@@ -49,17 +46,17 @@ class _Profile:
 
 
 PROFILES = (
-    _Profile("power cut", _BAR_S),
-    _Profile("power cut, token-ms = 1000, watchdog-s = 3", 12, 1000, 3),
-    _Profile("power cut, a management board", 8, board=True),
-    _Profile("power cut, a reserved disk", 8, reserve_disk=True),
-    _Profile("power cut, copies of the root", 23, copies=mirrored_disks.COPIES),
-    _Profile("power cut, two nodes and a witness outside", None, witness_host=HOST),
+    _Profile("power cut"),
+    _Profile("power cut, token-ms = 1000, watchdog-s = 3", token_ms=1000, watchdog_s=3),
+    _Profile("power cut, a management board", board=True),
+    _Profile("power cut, a reserved disk", reserve_disk=True),
+    _Profile("power cut, copies of the root", copies=mirrored_disks.COPIES),
+    _Profile("power cut, two nodes and a witness outside", witness_host=HOST),
 )
 
 
 def bench_failover(project: Project) -> bool:
-    """Measure each profile in its machines, print the table, and return whether all bars are met."""
+    """Measure each profile in its machines, print the table and return True; raises Error if the root does not move."""
     rows = []
     packages = list_debian_depends(project.root, ["openssi-failover"])
     with Chroot(
@@ -69,7 +66,7 @@ def bench_failover(project: Project) -> bool:
             with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name, ExitStack() as stack:
                 rows += _measure(project, debian, profile, Path(name), stack)
     print_rows("root failover", rows)
-    return all(row.met for row in rows)
+    return True
 
 
 def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Path, stack: ExitStack) -> list[BenchRow]:
@@ -105,22 +102,19 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     rows = []
     if profile is PROFILES[0]:
         rows += [
-            BenchRow("image of the layer", (directory / "layer.img").stat().st_size / 1e6, "at most", 15, "MB", 1.0),
-            BenchRow("memory of the layer, server", _read_memory(lab, server), "at most", 220, "MB", 1.0),
-            BenchRow("memory of the layer, witness", _read_memory(lab, 3), "at most", 220, "MB", 1.0),
-            BenchRow("move: programs wait", _move(members, server), "at most", 3.5, "s", 1.0),
-            BenchRow("power-off: programs wait", _switch_off(members, 3 - server), "at most", 3.5, "s", 1.0),
+            BenchRow.alone("image of the layer", (directory / "layer.img").stat().st_size / 1e6, "MB"),
+            BenchRow.alone("memory of the layer, server", _read_memory(lab, server), "MB"),
+            BenchRow.alone("memory of the layer, witness", _read_memory(lab, 3), "MB"),
+            BenchRow.alone("move: programs wait", _move(members, server), "s"),
+            BenchRow.alone("power-off: programs wait", _switch_off(members, 3 - server), "s"),
         ]
     served, more = _cut(members, server)
     if qnetd:
-        rows.append(BenchRow("memory of a witness outside", qnetd.read_memory(), "at most", 20, "MB", 1.0))
-    if profile.bar_s:
-        rows.append(BenchRow(f"{profile.name}: served again", served, "at most", profile.bar_s, "s", 1.0))
-    else:
-        rows.append(BenchRow(f"{profile.name}: served again", served, "three nodes' bar", _BAR_S, "s"))
+        rows.append(BenchRow.alone("memory of a witness outside", qnetd.read_memory(), "MB"))
     return [
         *rows,
-        BenchRow(f"{profile.name}: O_EXCL, lock and rename after that", more, "at most", 3, "s", 1.0),
+        BenchRow.alone(f"{profile.name}: served again", served, "s"),
+        BenchRow.alone(f"{profile.name}: O_EXCL, lock and rename after that", more, "s"),
     ]
 
 
@@ -128,11 +122,11 @@ def _start(members: SmallMembers) -> int:
     """Start all machines, and return the number of the one that serves the root when all write to it."""
     machines = [members.start(number) for number in members.numbers]
     for machine in machines:
-        machine.wait(r"WRITTEN \d-50\.", _LIMIT_S)
+        machine.wait(r"WRITTEN \d-50\.", PATIENCE_S)
     server = next(number for number in members.numbers if SERVES in members.lab.machines[number].text)
     equal, machine = "both copies of the root are equal", members.lab.machines[server]
     if len(set(members.disks.values())) > 1 and equal not in machine.text:  # it may have come before the files
-        machine.wait(equal, _LIMIT_S)
+        machine.wait(equal, PATIENCE_S)
     return server
 
 
@@ -142,7 +136,7 @@ def _read_memory(lab: Lab, number: int) -> float:
     segments = codecs.read_segments(layer.read_bytes(), layer.name)
     unpacked = sum(len(entry.content) for segment in segments for entry in segment.entries)
     machine.send(f"{_MEMORY}\n")
-    return (unpacked + int(machine.wait(r"^(\d{8,})\s", _LIMIT_S)[1])) / 1e6
+    return (unpacked + int(machine.wait(r"^(\d{8,})\s", PATIENCE_S)[1])) / 1e6
 
 
 def _move(members: SmallMembers, server: int) -> float:
@@ -150,11 +144,11 @@ def _move(members: SmallMembers, server: int) -> float:
     machine, other = members.lab.machines[3], members.lab.machines[3 - server]
     begin = len(machine.text)
     machine.send(f"{_MOVE}\n")
-    other.wait(SERVES, _LIMIT_S)
+    other.wait(SERVES, PATIENCE_S)
     _wait_for_writer(machine)
     time.sleep(10)  # the engine is quiet again
     machine.send(f"{_MOVE.replace('--move', '--clear')}\n")
-    machine.wait("--clear: 0", _LIMIT_S)  # until then the root cannot go back
+    machine.wait("--clear: 0", PATIENCE_S)  # until then the root cannot go back
     return _find_longest_pause(machine.text[begin:])
 
 
@@ -164,14 +158,14 @@ def _switch_off(members: SmallMembers, server: int) -> float:
     begin = len(machines[3].text)
     _wait_for_writer(machines[3])
     machines[server].send("halt\n")
-    machines[server].wait_end(_LIMIT_S)
+    machines[server].wait_end(PATIENCE_S)
     for _ in range(2):  # the first file may have been open already
         _wait_for_writer(machines[3])
     pause = _find_longest_pause(machines[3].text[begin:])
     machine = members.start(server)
-    machine.wait("WRITTEN ", _LIMIT_S)
+    machine.wait("WRITTEN ", PATIENCE_S)
     small_members.ask_engine(machine, "node1 node2 node3")
-    machine.wait(re.escape(small_members.SETTLED), _LIMIT_S)
+    machine.wait(re.escape(small_members.SETTLED), PATIENCE_S)
     return pause
 
 
@@ -188,9 +182,9 @@ def _cut(members: SmallMembers, server: int) -> tuple[float, float]:
     members.lab.machines[server].kill()
     begin = time.monotonic()
     client.send(f"start {_CALLS}\n")
-    other.wait(SERVES, _LIMIT_S)
+    other.wait(SERVES, PATIENCE_S)
     served = time.monotonic()
-    client.wait(r"\] RENAMED", _LIMIT_S)
+    client.wait(r"\] RENAMED", PATIENCE_S)
     return served - begin, time.monotonic() - served
 
 

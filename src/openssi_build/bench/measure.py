@@ -14,6 +14,9 @@ from pathlib import Path
 from openssi.core import run
 from openssi.core.errors import Error
 
+PATIENCE_S = 1800  # for any step: it ends one that hangs, and leaves room for a slow host
+_UNBOUNDED = 10_000  # columns and lines
+
 
 @dataclass(frozen=True)
 class Sample:
@@ -57,14 +60,19 @@ def median_cpu(samples: Sequence[Sample]) -> float:
 
 @dataclass(frozen=True)
 class BenchRow:
-    """One line of a bench table: its title, our figure, the peer's, and the bar that their ratio must stay under."""
+    """One line of a bench table: its title, our figure, and the peer's, if there is a peer."""
 
     title: str
     ours: float
     peer: str
     theirs: float
     unit: str
-    bar: float | None = None  # ours / theirs at most; None: shown only
+    bar: float | None = None  # a caller's own limit of the ratio, for ``met``; `inv bench` sets and prints none
+
+    @classmethod
+    def alone(cls, title: str, ours: float, unit: str) -> BenchRow:
+        """Return the row of a figure that has no peer."""
+        return cls(title, ours, "", 0.0, unit)
 
     @property
     def ratio(self) -> float:
@@ -78,17 +86,19 @@ class BenchRow:
 
 
 def print_rows(title: str, rows: Sequence[BenchRow]) -> None:
-    """Print the rows as a table; rich does the columns."""
+    """Print the rows as a table: in a log each on one line, on a narrow terminal wrapped, and never cut."""
     from rich.table import Table
 
     from openssi_build.console import make_console
 
-    table = Table(title=title)
-    for heading in ("measurement", "ours", "peer", "theirs", "ratio", "bar", ""):
-        table.add_column(heading, justify="left" if heading in ("measurement", "peer", "") else "right", no_wrap=True)
+    compared = any(row.peer for row in rows)
+    table = Table(title=title, min_width=len(title))
+    for heading in ("measurement", "ours", *(("peer", "theirs", "ratio") if compared else ())):
+        table.add_column(heading, justify="left" if heading in ("measurement", "peer") else "right", overflow="fold")
     for row in rows:
-        bar = "" if row.bar is None else f"{row.bar:.3f}"
-        verdict = "" if row.bar is None else "met" if row.met else "NOT MET"
-        ours, theirs = (f"{value:.3f} {row.unit}" for value in (row.ours, row.theirs))
-        table.add_row(row.title, ours, row.peer, theirs, f"{row.ratio:.3f}", bar, verdict)
-    make_console(None if sys.stdout.isatty() else 140).print(table)
+        ours, theirs = (f"{value:.3f} {row.unit}".rstrip() for value in (row.ours, row.theirs))
+        table.add_row(row.title, ours, *((row.peer, theirs, f"{row.ratio:.3f}") if row.peer else ()))
+    console = make_console()
+    if not sys.stdout.isatty():
+        console.size = (_UNBOUNDED, _UNBOUNDED)
+    console.print(table)

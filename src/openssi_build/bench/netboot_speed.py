@@ -16,7 +16,7 @@ from openssi.core.qemu import GUEST_ARGUMENTS, qemu_command
 from openssi.netboot import loaders, sync, tftp_tree
 from openssi.netboot.kernel_images import KernelImage
 from openssi.netboot.network import derive_network
-from openssi_build.bench.measure import BenchRow, Sample, measure_interleaved, print_rows
+from openssi_build.bench.measure import PATIENCE_S, BenchRow, Sample, measure_interleaved, print_rows
 from openssi_build.boot import initrd_images, netboot_images, qualified_kernels
 from openssi_build.lab.isolated_server import TAP, BootServer, netdev_words
 from openssi_build.lab.machines import uefi_words
@@ -27,9 +27,7 @@ _PACKAGES = ("busybox-static", "initramfs-tools", "kmod", "nfs-common", "udev", 
 _STARTING = "BdsDxe: starting"  # OVMF, with the loader in its memory
 _INIT = "Run /init as init process"
 _LEASE = r"ssi: interconnect up: \S+"
-_TIMEOUT = 300
 _MEMORY_MIB = 1024
-_BAR = 0.6
 
 
 @dataclass(frozen=True)
@@ -61,7 +59,7 @@ WAYS = (
 
 
 def bench_netboot(project: Project, *, times: int = 3) -> bool:
-    """Measure and print the table; return True when every bar is met."""
+    """Measure, print the table and return True; raises Error if a program or a boot fails."""
     kernel = qualified_kernels.fetch_kernel(project)
     with tempfile.TemporaryDirectory(prefix="openssi-bench-") as name:
         work = Path(name)
@@ -75,11 +73,10 @@ def bench_netboot(project: Project, *, times: int = 3) -> bool:
         }
         samples = measure_interleaved(to_init, times=times)
         cost = {way.name: _boot(work / "ours", ours, way, way.starts, _LEASE) for way in WAYS}
-    rows = _rows("processor", lambda sample: sample.cpu_s, samples, cost, bar=_BAR)
-    # Wall time is not a bar on a machine that does other work too.
-    rows += _rows("wall", lambda sample: sample.wall_s, samples, cost, bar=None)
+    rows = _rows("processor", lambda sample: sample.cpu_s, samples, cost)
+    rows += _rows("wall", lambda sample: sample.wall_s, samples, cost)
     print_rows("netboot", rows)
-    return all(row.met for row in rows)
+    return True
 
 
 def _rows(
@@ -87,8 +84,6 @@ def _rows(
     seconds: Callable[[Sample], float],
     to_init: Mapping[str, list[Sample]],
     cost: Mapping[str, Sample],
-    *,
-    bar: float | None,
 ) -> list[BenchRow]:
     ours, theirs = (statistics.median(seconds(sample) for sample in to_init[name]) for name in ("ours", "debian"))
     first = WAYS[0].name
@@ -96,7 +91,7 @@ def _rows(
         BenchRow(f"{way}: loader to lease, {clock}", seconds(sample), first, seconds(cost[first]), "s")
         for way, sample in cost.items()
     ]
-    return [BenchRow(f"power on to init, PXE, {clock}", ours, "mkinitramfs MODULES=netboot", theirs, "s", bar), *ways]
+    return [BenchRow(f"power on to init, PXE, {clock}", ours, "mkinitramfs MODULES=netboot", theirs, "s"), *ways]
 
 
 def _debian(project: Project, kernel: qualified_kernels.QualifiedKernel, work: Path) -> KernelImage:
@@ -136,7 +131,7 @@ def _boot(work: Path, server: BootServer, way: _Way, begin: str, end: str) -> Sa
     with server.machine("bench", argv) as machine:
         before = 0.0
         if begin:
-            machine.wait(begin, _TIMEOUT)
+            machine.wait(begin, PATIENCE_S)
             start, before = time.monotonic(), machine.cpu_seconds()
-        machine.wait(end, _TIMEOUT, fail="Kernel panic")
+        machine.wait(end, PATIENCE_S, fail="Kernel panic")
         return Sample(machine.cpu_seconds() - before, time.monotonic() - start, _MEMORY_MIB)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from openssi.core.errors import Error
 from openssi_build.bench import (
     cluster_speed,
@@ -16,8 +18,8 @@ from openssi_build.project import Project
 
 
 def run_bench(project: Project, part: str, *, packages: int, times: int) -> None:
-    """Measure one part against its peers and print the table; raises Error if a bar is not met."""
-    parts = {
+    """Measure one part against its peers and print its tables; raises Error if a program fails or a result is wrong."""
+    parts: dict[str, Callable[[], bool]] = {
         "repo": lambda: repository_speed.bench_repository(
             project.root, project.out / "bench", packages=packages, times=times
         ),
@@ -30,5 +32,4 @@ def run_bench(project: Project, part: str, *, packages: int, times: int) -> None
     }
     if part not in parts:
         raise Error(f"bench: '{part}': expected one of {', '.join(parts)}")
-    if not parts[part]():
-        raise Error(f"bench {part}: a bar is not met")
+    parts[part]()

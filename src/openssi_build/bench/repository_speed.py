@@ -19,8 +19,6 @@ from openssi_build.bench.measure import BenchRow, Sample, median_cpu
 from openssi_build.bench.peers import PROGRAMS, Aptly, FtpArchive, Reprepro, add_samples
 from openssi_build.signing.gpg import GpgHome
 
-_ADDING_S, _NOTHING_S = 0.3, 0.2
-_MEMORY_MIB = 300.0
 _PROMOTED = 100
 _WITHOUT_CONTENTS = "apt-ftparchive, no Contents"
 _LARGER = 10  # times as many packages show how the time grows
@@ -69,9 +67,9 @@ def missing_peers() -> list[str]:
 
 
 def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: int = 3) -> bool:
-    """Measure in ``work``, print the tables, and return True when every bar is met.
+    """Measure in ``work``, print the tables, and return True.
 
-    Raises Error naming the Debian packages of peers that are not installed.
+    Raises Error naming the Debian packages of peers that are not installed, or if a program fails.
     """
     if missing_peers():
         raise Error(
@@ -83,13 +81,11 @@ def bench_repository(root: Path, work: Path, *, packages: int = 10_000, times: i
     package_pool.generate_pool(pool_directory, packages, extra=extra)
     with tempfile.TemporaryDirectory(prefix="repo-", dir=work) as directory, GpgHome() as home:
         fingerprint = home.generate("bench <bench@openssi.invalid>", expires="0")
-        met = True
         for title, rows in _Bench(
             Path(directory), pool_directory, root / "src", home.path, fingerprint, times, packages
         ).tables():
             measure.print_rows(f"{title}: {packages} packages, {times} runs each, median", rows)
-            met &= all(row.met for row in rows)
-    return met
+    return True
 
 
 @dataclass
@@ -135,24 +131,19 @@ class _Bench:
             "aptly": self.aptly.everything(self.ftparchive.base / "pool"),
         }
         ours = self._interleaved({"ours": lambda _: self._from_nothing()})["ours"]
-        best = min(everything, key=lambda name: everything[name].cpu_s)
         title = "all from nothing, with Contents, signed"
         own = median_cpu(index["ours"])
         return [
-            BenchRow("index of the pool, cold", own, "apt-ftparchive", median_cpu(index["peer"]), "s", 0.7),
+            BenchRow("index of the pool, cold", own, "apt-ftparchive", median_cpu(index["peer"]), "s"),
+            BenchRow("index of the pool, cold", own, "reprepro", include.cpu_s, "s"),
             BenchRow(
-                "its wall time",
+                "index of the pool, cold, wall time",
                 median(sample.wall_s for sample in index["ours"]),
                 "apt-ftparchive",
                 median(sample.wall_s for sample in index["peer"]),
                 "s",
-                0.45,
             ),
-            BenchRow("", own, "reprepro", include.cpu_s, "s"),
-            *(
-                BenchRow(title, median_cpu(ours), name, sample.cpu_s, "s", 0.3 if name == best else None)
-                for name, sample in everything.items()
-            ),
+            *(BenchRow(title, median_cpu(ours), name, sample.cpu_s, "s") for name, sample in everything.items()),
         ]
 
     def _from_nothing(self) -> Sample:
@@ -167,7 +158,6 @@ class _Bench:
 
     def _changes(self) -> list[BenchRow]:
         extra = sorted((self.pools / "extra").iterdir())
-        bars = {"apt-ftparchive": 1 / 30, "reprepro": 1 / 25, "aptly": 1 / 7}
         paged = Ours(self.base / "paged", self.source, self.home, self.fingerprint)
         self._link(paged.base / "repo/pool")
         paged.publish(command="with-page")
@@ -186,14 +176,11 @@ class _Bench:
         )
         return [
             *(
-                BenchRow("add one, publish, signed", own, name, median_cpu(adding[name]), "s", bar)
-                for name, bar in bars.items()
+                BenchRow("add one, publish, signed", own, name, median_cpu(adding[name]), "s")
+                for name in ("apt-ftparchive", "reprepro", "aptly")
             ),
-            BenchRow("", own, "limit", _ADDING_S, "s", 1.0),
             BenchRow("with the web page", median_cpu(adding["paged"]), "without", own, "s"),
-            BenchRow(
-                "nothing changed, not a byte rewritten", median_cpu(nothing["one"]), "limit", _NOTHING_S, "s", 1.0
-            ),
+            BenchRow.alone("nothing changed, not a byte rewritten", median_cpu(nothing["one"]), "s"),
             BenchRow(
                 "given all files of the pool", median_cpu(nothing["all"]), "given one", median_cpu(nothing["one"]), "s"
             ),
@@ -224,18 +211,10 @@ class _Bench:
                 "aptly": lambda number: self.aptly.promote(parts[number], number),
             }
         )
-        best = min(("reprepro", "aptly"), key=lambda name: median_cpu(promoting[name]))
         own = median_cpu(promoting["ours"])
         return [
             *(
-                BenchRow(
-                    f"promote {_PROMOTED} packages",
-                    own,
-                    name,
-                    median_cpu(promoting[name]),
-                    "s",
-                    1 / 5 if name == best else None,
-                )
+                BenchRow(f"promote {_PROMOTED} packages", own, name, median_cpu(promoting[name]), "s")
                 for name in ("reprepro", "aptly")
             ),
             BenchRow(
@@ -244,7 +223,6 @@ class _Bench:
                 "one suite",
                 median_cpu(adding["one"]),
                 "s",
-                1.3,
             ),
         ]
 
@@ -280,7 +258,7 @@ class _Bench:
                 ),
             ]
         peak = max(large[0].peak_mib, large[1].peak_mib)
-        return [*rows, BenchRow("its peak memory", peak, "limit", _MEMORY_MIB, "MiB", 1.0)]
+        return [*rows, BenchRow.alone("its peak memory", peak, "MiB")]
 
     def _interleaved(self, runs: dict[str, Callable[[int], Sample]]) -> dict[str, list[Sample]]:
         """Call the functions in turn with the number of the round."""

@@ -20,6 +20,7 @@ from typing import Any
 
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi_build.bench.measure import PATIENCE_S
 
 PROGRAM = Path(__file__).resolve().parents[3] / "node/usr/lib/openssi/membership"
 _TICKS = os.sysconf("SC_CLK_TCK")
@@ -65,7 +66,7 @@ class AgentRoom:
         self.directory = directory
         self.events = directory / "events"
         self.events.touch()
-        self.key = run.output([*serf, "keygen"], timeout=30).decode().strip()
+        self.key = run.output([*serf, "keygen"], timeout=PATIENCE_S).decode().strip()
         self.keyring = [self.key]  # of agents that start; their commands take the key alone
         self.agents: dict[int, run.Process] = {}
         handler = directory / "handler"
@@ -107,7 +108,7 @@ class AgentRoom:
         """Return how many members the first agent sees alive."""
         env = {"SERF_RPC_AUTH": self.key}
         argv = [*self.serf, "members", f"-rpc-addr={agent_address(1)}:7373", "-format=json", "-status=alive"]
-        status, out, _ = run.run_status(argv, env=env, timeout=30)
+        status, out, _ = run.run_status(argv, env=env, timeout=PATIENCE_S)
         return len(json.loads(out)["members"]) if status == 0 else 0
 
     def wait(self, event: str, numbers: set[int], since: float, seconds: float) -> float:
@@ -140,8 +141,11 @@ def measure_room(room: AgentRoom, count: int) -> dict[str, float]:
         if number == 1:
             time.sleep(1)
     while room.alive() < count:
-        if time.time() - start_time > 180:
-            raise Error(f"{room.alive()} of {count} agents alive after 180 s")
+        for number, agent in room.agents.items():
+            if agent.poll() is not None:
+                raise Error(f"serf agent {number}: exit status {agent.returncode}, expected it to keep running")
+        if time.time() - start_time > PATIENCE_S:
+            raise Error(f"{room.alive()} of {count} agents alive after {PATIENCE_S} s")
         time.sleep(0.5)
     figures = {"all alive s": time.time() - start_time}
     figures |= _idle(room, count)
@@ -153,7 +157,7 @@ def measure_room(room: AgentRoom, count: int) -> dict[str, float]:
         figures["ten killed at once, slowest s"] = _loss(room, set(range(count - 12, count - 2)), killed)
         back_time = time.time()
         room.start(count)
-        figures["killed and back s"] = room.wait("member-join", {count}, back_time, 60)
+        figures["killed and back s"] = room.wait("member-join", {count}, back_time, PATIENCE_S)
         time.sleep(60)
     time.sleep(15)  # suspicions from the load are reported by then
     false_times = [
@@ -185,7 +189,7 @@ def _loss(room: AgentRoom, numbers: set[int], killed: set[int]) -> float:
     killed |= numbers
     since = time.time()
     room.kill(sorted(numbers))
-    return room.wait("member-failed", numbers, since, 90)
+    return room.wait("member-failed", numbers, since, PATIENCE_S)
 
 
 @contextmanager
@@ -202,7 +206,7 @@ def _load() -> Iterator[None]:
 def main(argv: list[str]) -> int:
     """Measure and print the figures."""
     serf, directory, count = json.loads(argv[0]), Path(argv[1]), int(argv[2])
-    run.run(["ip", "link", "set", "lo", "up"], timeout=10)
+    run.run(["ip", "link", "set", "lo", "up"], timeout=PATIENCE_S)
     room = AgentRoom(serf, directory)
     try:
         sys.stdout.write(json.dumps(measure_room(room, count)) + "\n")

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from openssi.core.errors import Error
 from openssi_build.bench import serf_agents
 
 
@@ -27,3 +28,10 @@ def test_losses_are_detected_beside_six_busy_processes(monkeypatch: pytest.Monke
     figures = serf_agents.measure_room(room, 20)
     assert (loads, loops) == ([6] * 5, [])
     assert (figures["false downs under load"], figures["false downs in all"]) == (1, 2)
+
+
+def test_an_agent_that_ends_is_not_waited_for(monkeypatch):
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    room = Mock(alive=Mock(side_effect=[1]), agents={1: Mock(poll=lambda: None), 2: Mock(poll=lambda: 1, returncode=1)})
+    with pytest.raises(Error, match="serf agent 2: exit status 1"):
+        serf_agents.measure_room(room, 2)
