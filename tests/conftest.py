@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
+from support import shell_state
 from support.progress import Progress
 from support.tools import ROOT, needs
 
@@ -64,7 +65,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(trylast=True)  # after the terminal reporter
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the plugin that prints failures at once, in the process that reports."""
+    """Undo what the caller's shell hands down; register the plugin that prints failures at once, in the process that reports."""
+    shell_state.reset_environment()
+    if not config.getoption("tx", None) or hasattr(config, "workerinput"):  # workers must inherit nohup's SIGHUP
+        shell_state.reset_signals()
     terminal = config.pluginmanager.get_plugin("terminalreporter")
     if terminal is not None and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Progress(terminal), "openssi-progress")

@@ -21,9 +21,6 @@ def on_a_terminal(
     """
     pid, terminal = pty.fork()
     if pid == 0:
-        # As a login gives them to a shell; what runs in the background may be deaf to Ctrl-C.
-        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
-            signal.signal(number, signal.SIG_DFL)
         os.execvp(argv[0], list(argv))
     output = b""
     seen = 0
