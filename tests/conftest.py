@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import hypothesis
 import pytest
 from support import shell_state
+from support.file_times import FileTimes, ProcessorClock
 from support.progress import Progress
 from support.tools import ROOT, needs
 
@@ -55,7 +56,8 @@ _LONGEST = (
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options of `inv fuzz`."""
+    """Add the options of `inv test` and `inv fuzz`."""
+    parser.addoption("--file-times", type=Path, metavar="LOG", help="print the time of each file, and write it to LOG")
     parser.addoption("--mutations", type=int, default=1000, help="how often a published repository is mutated")
     parser.addoption("--packages", type=int, default=200, help="how many odd packages are generated")
     parser.addoption("--kills", type=int, default=60, help="how many operations on a repository are killed")
@@ -65,13 +67,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(trylast=True)  # after the terminal reporter
 def pytest_configure(config: pytest.Config) -> None:
-    """Undo what the caller's shell hands down; register the plugin that prints failures at once, in the process that reports."""
+    """Undo what the caller's shell hands down; register the plugins that print failures at once, and times at the end."""
     shell_state.reset_environment()
     if not config.getoption("tx", None) or hasattr(config, "workerinput"):  # workers must inherit nohup's SIGHUP
         shell_state.reset_signals()
+    config.pluginmanager.register(ProcessorClock(), "openssi-processor-clock")
     terminal = config.pluginmanager.get_plugin("terminalreporter")
     if terminal is not None and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Progress(terminal), "openssi-progress")
+        if log := config.getoption("file_times"):
+            config.pluginmanager.register(FileTimes(log), "openssi-file-times")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

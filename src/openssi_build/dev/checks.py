@@ -12,6 +12,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi.core.run import find_program, run, run_interactive, start_program, stop_program
+from openssi_build.dev.file_runs import Piece, collect_test_files, run_test_files, select_shard
 from openssi_build.packages.source_package import list_checkout_files
 from openssi_build.project import Project
 
@@ -99,20 +100,39 @@ _EXTRA = "failover"  # a dozen boots of Debian: only when it is named
 _SUITES = ("unit", "integration", "boot", _EXTRA)  # the directories of tests
 
 
-def run_tests(project: Project, *, only: str = "", match: str = "", exhaustive: bool = False) -> None:
-    """Run the tests whose names match ``match``: those of ``only`` (a directory of tests), or the linters and all but failover.
+def run_tests(
+    project: Project, *, only: str = "", match: str = "", exhaustive: bool = False, piece: Piece | None = None
+) -> None:
+    """Run the tests whose names match ``match``: those of ``only`` (a directory or a file), or the linters and all but failover.
 
-    Tests that are marked as exhaustive run with ``exhaustive``, or when they match.
+    Tests that are marked as exhaustive run with ``exhaustive``, or when they match. The long tests, which are those of
+    ``exhaustive`` and of failover, run file by file and are recorded, unless ``match`` takes a part; ``piece`` bounds them.
     """
-    exhaustive = exhaustive or bool(match)
-    if only and only not in _SUITES:
-        raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}")
+    piece = piece or Piece()
+    only = only.removeprefix("tests/")
+    suite = only.partition("/")[0]
+    is_file = only.endswith(".py") and (project.root / "tests" / only).is_file()
+    if only and only not in _SUITES and not (suite in _SUITES and is_file):
+        raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}, or a file of one")
+    is_long = (exhaustive or suite == _EXTRA) and not match
+    _check_piece(piece, is_long=is_long)
     if not only:
         run_linters(project)
-    if run_interactive(pytest_command(only, match, exhaustive=exhaustive), cwd=project.root) != 0:
+    if is_long:
+        run_test_files(project, collect_test_files(project, [_select(only)]), piece, workers=_count_workers(only))
+        return
+    if run_interactive(pytest_command(only, match, exhaustive=bool(match)), cwd=project.root) != 0:
         raise Error("tests failed")
-    if not exhaustive and only not in ("unit", _EXTRA):
+    if not match and suite != "unit":
         project.say("left out: the tests that are marked as exhaustive; --exhaustive adds them")
+
+
+def _check_piece(piece: Piece, *, is_long: bool) -> None:
+    if piece.minutes < 0:
+        raise Error(f"--minutes {piece.minutes}: expected a number from 1 on")
+    select_shard([], piece.shard)
+    if piece != Piece() and not is_long:
+        raise Error("--fresh, --minutes, --shard: expected with --exhaustive or --only failover, and without --match")
 
 
 def run_random_tests(project: Project, part: str, times: int, seed: int) -> None:
@@ -135,11 +155,22 @@ def run_random_tests(project: Project, part: str, times: int, seed: int) -> None
 
 def pytest_command(only: str, match: str, *, exhaustive: bool) -> list[str]:
     """Return the command that runs the tests of ``only`` whose names match ``match``, and prints the slowest at the end."""
-    # Whole files in the order of tests/conftest.py, one more at a time than there are processors: many tests wait for a guest.
-    # Not more: a guest that gets little time spends most of it on its timers.
-    # Each file of the long tests has a cluster, whose watchdogs reset a machine that another cluster starves.
-    workers = 1 if only == _EXTRA else (os.cpu_count() or 1) + (only != "unit")
-    parallel = ["-n", str(workers), "--dist", "loadfile", "--no-loadscope-reorder"]
-    selection = [f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}", *(["-k", match] if match else [])]
+    # Whole files, in the order of tests/conftest.py.
+    parallel = ["-n", str(_count_workers(only)), "--dist", "loadfile", "--no-loadscope-reorder"]
+    times = ["--durations=25", "--durations-min=0.5", "--file-times=out/log/test-times.txt"]
+    selection = [_select(only), *(["-k", match] if match else [])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
-    return ["python", "-m", "pytest", *parallel, "--durations=25", "--durations-min=0.5", *selection]
+    return ["python", "-m", "pytest", *parallel, *times, *selection]
+
+
+def _select(only: str) -> str:
+    return f"tests/{only}" if only else f"--ignore=tests/{_EXTRA}"
+
+
+def _count_workers(only: str) -> int:
+    # Each file of failover has a cluster, whose watchdogs reset a machine that another cluster starves.
+    if only == _EXTRA or only.endswith(".py"):
+        return 1
+    # One more than there are processors: many tests wait for a guest.
+    # Not more: a guest that gets little time spends most of it on its timers.
+    return (os.cpu_count() or 1) + (only != "unit")

@@ -16,16 +16,28 @@ def lint(project: Project) -> None:
 
 @task(
     help={
-        "only": "unit, integration, boot, or failover, which no other call runs",
+        "only": "unit, integration, boot, or failover, which no other call runs; or one file, such as failover/test_day.py",
         "match": "only tests whose name matches (pytest -k)",
-        "exhaustive": "also the long tests that repeat another one with each further card, loader or Debian",
+        "exhaustive": "also the long tests that repeat another one with each further card, loader, Debian or failure",
+        "fresh": "start over: --exhaustive and --only failover otherwise skip the files that have passed on this tree",
+        "minutes": "with these two: start no further file after so many minutes",
+        "shard": "with these two: K/N runs every Nth file, from the Kth on",
     }
 )
-def test(project: Project, only: str = "", match: str = "", exhaustive: bool = False) -> None:
-    """Run lint and the tests (35 to 75 minutes on 2 cores)."""
+def test(
+    project: Project,
+    only: str = "",
+    match: str = "",
+    exhaustive: bool = False,
+    fresh: bool = False,
+    minutes: int = 0,
+    shard: str = "",
+) -> None:
+    """Run lint and the tests (half an hour on 2 cores)."""
     from openssi_build.dev import checks
+    from openssi_build.dev.file_runs import Piece
 
-    checks.run_tests(project, only=only, match=match, exhaustive=exhaustive)
+    checks.run_tests(project, only=only, match=match, exhaustive=exhaustive, piece=Piece(fresh, minutes, shard))
 
 
 @task(

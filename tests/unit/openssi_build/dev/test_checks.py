@@ -47,7 +47,7 @@ def test_hooks_of_a_commit_are_linters_with_the_same_flags(root: Path) -> None:
 def test_whole_files_are_tested_in_our_order_and_the_slowest_tests_are_printed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.cpu_count", lambda: 2)
     command = ["python", "-m", "pytest", "-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"]
-    command += ["--durations=25", "--durations-min=0.5"]
+    command += ["--durations=25", "--durations-min=0.5", "--file-times=out/log/test-times.txt"]
     assert checks.pytest_command("", "", exhaustive=True) == [*command, "--ignore=tests/failover"]
     chosen = ["tests/boot", "-k", "a and b", "-m", "not exhaustive"]
     assert checks.pytest_command("boot", "a and b", exhaustive=False) == [*command, *chosen]
