@@ -1,10 +1,11 @@
-# Test each push; on a tag vVERSION also build twice, sign what both builds have in common, and publish it.
+# Test each push, and run the long tests by a schedule; on a tag vVERSION also build twice, sign what both builds have in common, and publish it.
 #
 # Runners, by their tags. A privileged container can take over its machine, so they are four machines, or new ones for each job:
 #   - privileged: allows privileged containers (chroots, namespaces, /dev/kvm)
 #   - second: likewise; it makes the second build
 #   - secrets: protected, not privileged, and with no other tag; it has the credentials of the target
 #   - signer: likewise; it has the signing key, and in its config.toml cap_add = ["SYS_ADMIN"], to sign without a network
+# For the long tests: a pipeline schedule for the default branch (Build > Pipeline schedules), and runners that allow a job 6 hours.
 # To publish: in openssi.toml a [[publish]] table named "site" and [signing] keyring; in the settings of the project
 #   - protected tags v*: who may push one may ask for a signature
 #   - "Minimum role to use pipeline variables": no one allowed. A job can start a pipeline, and variables would steer the signer
@@ -50,6 +51,8 @@ default:
 test:
   stage: test
   timeout: 90 minutes
+  rules:
+    - if: $CI_PIPELINE_SOURCE != "schedule" && $CI_PIPELINE_SOURCE != "merge_request_event" # its push is tested
   parallel:
     matrix:
       - IMAGE:
@@ -58,13 +61,41 @@ test:
   image: $IMAGE
   script:
     - ./inv doctor
+    - .ci/run
+
+.long:
+  stage: test
+  interruptible: false # a push does not cancel them
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule"
+
+exhaustive:
+  extends: .long
+  timeout: 300 minutes
+  parallel:
+    matrix:
+      - IMAGE:
+          - debian:12@sha256:813017f3d62be4b5891a7acca6a01bdcd4b8513daa81b1ab99d3a50385b26931
+          - debian:13@sha256:34cd9e9fd437c0a095ec39cb2e73422c9f30821b0d0848ed74fd0d43bae4d958
+  image: $IMAGE
+  script:
     - .ci/run --exhaustive
+
+failover: # ten hours without KVM, up to one for a file
+  extends: .long
+  timeout: 350 minutes
+  resource_group: failover # one at a time: on a runner that they share, watchdogs reset the machines that get no processor
+  parallel:
+    matrix:
+      - SHARD: [1/8, 2/8, 3/8, 4/8, 5/8, 6/8, 7/8, 8/8]
+  script:
+    - .ci/run --only failover --shard "$SHARD"
 
 trial:
   stage: test
   timeout: 60 minutes
   rules:
-    - if: $CI_COMMIT_TAG == null
+    - if: $CI_COMMIT_TAG == null && $CI_PIPELINE_SOURCE != "schedule"
   script:
     - ./inv build-repo --strict --development-key
   artifacts:
@@ -77,7 +108,7 @@ trial:
   variables: { GIT_STRATEGY: clone } # nothing of an earlier job on this machine
   cache: [] # what is signed comes from this checkout and Debian's signed archive alone
   rules:
-    - if: $CI_COMMIT_TAG =~ /^v/
+    - if: $CI_COMMIT_TAG =~ /^v/ && $CI_PIPELINE_SOURCE != "schedule"
   artifacts:
     paths: [out/job]
     expire_in: 14 days

@@ -1,4 +1,4 @@
-# Test each push; on a tag vVERSION also build twice, sign what both builds have in common, and publish it.
+# Test each push, and run the long tests each week; on a tag vVERSION also build twice, sign what both builds have in common, and publish it.
 #
 # To publish: in openssi.toml a [[publish]] table named "site" and [signing] keyring; in the settings of the repository
 #   - a ruleset that protects the tags v*: who may push one may ask for a signature
@@ -16,12 +16,14 @@ on:
     branches: ["**"]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 1 * * 6"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }} # a push does not cancel the long tests
   cancel-in-progress: ${{ github.ref_type != 'tag' }}
 
 env:
@@ -31,6 +33,7 @@ env:
 jobs:
   test:
     name: test
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -60,11 +63,75 @@ jobs:
       - name: Check the machine
         run: ./inv doctor
       - name: Lint and tests
+        run: .ci/run
+
+  exhaustive:
+    name: exhaustive
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        image:
+          - debian:12@sha256:813017f3d62be4b5891a7acca6a01bdcd4b8513daa81b1ab99d3a50385b26931
+          - debian:13@sha256:34cd9e9fd437c0a095ec39cb2e73422c9f30821b0d0848ed74fd0d43bae4d958
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    container:
+      image: ${{ matrix.image }}
+      options: --privileged
+    steps:
+      - name: git, for a checkout that belongs to another user
+        run: |
+          apt-get -q -o APT::Update::Error-Mode=any update
+          apt-get -q -y install --no-install-recommends git ca-certificates
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          persist-credentials: false
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5 # zizmor: ignore[cache-poisoning] it never runs on a tag
+        with:
+          path: out/cache
+          key: cache-${{ matrix.image }}-${{ github.sha }}
+          restore-keys: cache-${{ matrix.image }}-
+      - name: Lint and tests, with their variants
         run: .ci/run --exhaustive
+
+  failover: # ten hours without KVM, up to one for a file; GitHub ends a job after six
+    name: failover
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        image:
+          - debian:13@sha256:34cd9e9fd437c0a095ec39cb2e73422c9f30821b0d0848ed74fd0d43bae4d958
+        shard: [1/8, 2/8, 3/8, 4/8, 5/8, 6/8, 7/8, 8/8]
+    runs-on: ubuntu-latest
+    timeout-minutes: 350
+    container:
+      image: ${{ matrix.image }}
+      options: --privileged
+    steps:
+      - name: git, for a checkout that belongs to another user
+        run: |
+          apt-get -q -o APT::Update::Error-Mode=any update
+          apt-get -q -y install --no-install-recommends git ca-certificates
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          persist-credentials: false
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5 # zizmor: ignore[cache-poisoning] it never runs on a tag
+        with:
+          path: out/cache
+          key: cache-${{ matrix.image }}-${{ github.sha }}
+          restore-keys: cache-${{ matrix.image }}-
+      - name: A share of the tests of root failover
+        run: .ci/run --only failover --shard "$SHARD"
+        env:
+          SHARD: ${{ matrix.shard }}
 
   trial:
     name: trial
-    if: github.ref_type != 'tag'
+    if: github.ref_type != 'tag' && github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:

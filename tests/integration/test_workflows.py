@@ -17,6 +17,7 @@ from support.tools import needs
 from support.workflows import GITHUB, GITLAB, job_runs, jobs, load, steps
 
 from openssi.core import run
+from openssi_build.dev.file_runs import select_shard
 
 pytestmark = pytest.mark.integration
 RELEASE = ("pull", "build", "rebuild", "sign", "publish")  # the jobs of a tag
@@ -95,10 +96,29 @@ def test_no_builder_may_have_any_of_the_credentials_that_the_manual_names(root: 
 
 def test_both_work_by_the_same_commands(root: Path) -> None:
     jobs = steps(root)
-    commands = {"test": ".ci/run --exhaustive", "trial": "./inv build-repo --strict --development-key"}
+    commands = {"test": ".ci/run", "trial": "./inv build-repo --strict --development-key"}
+    commands |= {"exhaustive": ".ci/run --exhaustive", "failover": '.ci/run --only failover --shard "$SHARD"'}
     commands |= {job: f".ci/release {job}{' site' if job in ('pull', 'publish') else ''}" for job in RELEASE}
     for job, command in commands.items():
         assert jobs[f"{GITHUB} {job}"][-1] == jobs[f"{GITLAB} {job}"][-1] == command
+
+
+def test_the_long_tests_run_by_the_schedule_alone(root: Path) -> None:
+    assert re.search(r"^  schedule:\n    - cron: ", (root / GITHUB).read_text(), re.MULTILINE)
+    github = {name for name, job in jobs(root, GITHUB).items() if job.get("if") == "github.event_name == 'schedule'"}
+    rules = [{"if": '$CI_PIPELINE_SOURCE == "schedule"'}]
+    gitlab = {name for name, job in jobs(root, GITLAB).items() if job["rules"] == rules}
+    assert github == gitlab == {"exhaustive", "failover"}
+
+
+@pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
+def test_the_shards_have_each_file_of_failover_once_and_an_hour_for_it(root: Path, workflow: str) -> None:
+    names = sorted(path.name for path in root.glob("tests/failover/test_*.py"))
+    shards = [select_shard(names, steps[-1]["env"]["SHARD"]) for steps in job_runs(root, workflow, "failover", {})]
+    assert sorted(name for shard in shards for name in shard) == names
+    job = jobs(root, workflow)["failover"]
+    minutes = job.get("timeout-minutes") or int(job["timeout"].removesuffix(" minutes"))
+    assert 60 * max(map(len, shards)) + 45 <= minutes <= 360  # 45 fill an empty cache; GitHub allows 360
 
 
 @pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
@@ -109,7 +129,7 @@ def test_each_job_has_the_secrets_of_its_own_environment_alone(root: Path, workf
         values = {value for steps in runs for step in steps for value in step.get("env", {}).values()}
         expected = {"sign": {"signing"}, "pull": {"target"}, "publish": {"target"}}.get(job, set())
         assert values & {"signing", "target"} == expected, job
-        assert len(runs) == (2 if job == "test" else 1)
+        assert len(runs) == {"test": 2, "exhaustive": 2, "failover": 8}.get(job, 1)
 
 
 @pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
