@@ -109,7 +109,7 @@ def _own(build: Build) -> str:
         standby=b"".join(signer.public_key(key) for key in signer.carried),
     )
     if not build.fresh:
-        generated = add_revision(project.root, build.repo / "pool", generated)
+        generated = add_revision(project.sources, build.repo / "pool", generated)
     return _take(build, source_package.build_source_package(project, generated, project.log / "openssi.log"))
 
 

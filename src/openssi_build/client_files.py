@@ -8,8 +8,9 @@ from pathlib import Path
 
 from openssi.core.templates import open_templates
 from openssi_build.settings import RepositorySettings, SuiteSettings
+from openssi_build.sources import SOURCES
 
-TEMPLATES = Path(__file__).resolve().parents[2] / "packaging/templates"
+TEMPLATES = SOURCES / "packaging/templates"
 KEYRING = "/usr/share/keyrings/openssi-archive-keyring.gpg"
 # Apart from the others, as debian-archive-keyring has it: the exit status of gpgv takes no notice of a revocation.
 REMOVED_KEYS = "/usr/share/keyrings/openssi-archive-removed-keys.gpg"

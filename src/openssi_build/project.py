@@ -1,4 +1,4 @@
-"""The checkout that a task works on: root, cache, settings of openssi.toml, mirror, and the printer of messages."""
+"""The site that a task works on: root, sources, cache, settings of openssi.toml, mirror, and the printer of messages."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 from openssi.core.platforms import Architecture, architecture_named
 from openssi_build.cache import cache_directory
 from openssi_build.settings import Settings, load_settings
+from openssi_build.sources import find_sources
 from openssi_build.upstream import apt
 from openssi_build.upstream.chroot_base import make_chroot_base
 from openssi_build.upstream.mirror import Mirror, find_mirror
@@ -20,15 +21,20 @@ from openssi_build.upstream.mirror import Mirror, find_mirror
 class Project:
     """The immutable context of a run."""
 
-    root: Path
+    root: Path  # the site: openssi.toml, its keys and out/
     cache: Path
     settings: Settings
     say: Callable[[str], None] = print  # prints one line of progress or warning
     repo_name: str = "repo"  # of the repository's directory below out/
-    results: Path | None = None  # by default out/ of the checkout
+    results: Path | None = None  # by default out/ of the site
     # By package, used where the mirror has them; by default the newest.
     debian_versions: Mapping[str, str] = field(default_factory=dict)
     strict: bool = False  # old package lists of Debian are an error
+
+    @property
+    def sources(self) -> Path:
+        """The tree with our sources and their data, to be read only: the site if it is a checkout, else the toolchain's."""
+        return find_sources(self.root)
 
     @property
     def out(self) -> Path:
@@ -90,5 +96,5 @@ class Project:
 
 
 def open_project(root: Path) -> Project:
-    """Return the project of the checkout ``root``; raises Error naming the wrong line of openssi.toml."""
+    """Return the project of the site ``root``; raises Error naming the wrong line of openssi.toml."""
     return Project(root, cache_directory(root), load_settings(root))

@@ -17,6 +17,8 @@ from openssi_build.tasks.program import InvProgram
 def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A checkout with nothing built, whose cache is empty and whose stdin is closed."""
     (tmp_path / "openssi.toml").write_text(read_shipped_settings(ROOT))
+    (tmp_path / "debian").mkdir()
+    (tmp_path / "debian/changelog").write_bytes((ROOT / "debian/changelog").read_bytes())
     (tmp_path / "kernels").mkdir()
     for name in ("one", "two"):
         (tmp_path / f"kernels/{name}.toml").write_text(

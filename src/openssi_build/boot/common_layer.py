@@ -37,10 +37,10 @@ class CommonLayer:
 def build_common_layer(project: Project) -> CommonLayer:
     """Return the layer of the versions that the mirror has; no program of these packages is run."""
     source = project.apt()
-    depends = read_depends(project.root)
+    depends = read_depends(project.sources)
     packages = source.show(source.resolve([*_ESSENTIAL, *sorted(depends["openssi-failover"] - depends.keys())]))
     inputs = repr([_RECIPE, zstandard.ZSTD_VERSION, *(package.sha256 for package in packages.values())])
-    key = source_package.hash_build_inputs(project.root, {}, inputs, source_package.Surroundings())
+    key = source_package.hash_build_inputs(project.sources, {}, inputs, source_package.Surroundings())
     directory = make_once_checked(
         project.cache / "failover" / key, partial(_build, project, list(packages)), project.say
     )
@@ -66,7 +66,7 @@ def _build(project: Project, names: list[str], directory: Path) -> None:
     # Closed to other users: the packages have setuid programs.
     with tempfile.TemporaryDirectory(dir=directory.parent) as closed:
         tree, ours = Path(closed).resolve() / "debian", Path(closed) / "openssi"
-        source_package.export_tree(project.root, ours, {}, 0)  # the files that our packages have, and no others
+        source_package.export_tree(project.sources, ours, {}, 0)  # the files that our packages have, and no others
         owners = _unpack(debs, tree)
         contents = failover_layer.read_common_files(tree, ours / "failover", project.platform)
         relative = (name.lstrip("/") for name in contents)

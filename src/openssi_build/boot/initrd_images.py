@@ -129,14 +129,14 @@ def fetch_initrd_inputs(
     busybox = project.apt(suite=suite, architecture=architecture).download([_BUSYBOX])[_BUSYBOX]
     inputs = assembly.InitrdInputs(
         kernel=own,
-        chosen=drivers.choose_drivers(_driver_requests(root, settings), own),
+        chosen=drivers.choose_drivers(_driver_requests(project.sources, settings), own),
         busybox=assembly.find_busybox(unpack_packages(cache / "unpacked", [busybox])),
-        parts=root / "initrd",
+        parts=project.sources / "initrd",
         firmware=tuple(path for tree in trees for path in firmware_directories(tree, own.version)),
         microcode=microcode,
         overlays=overlays,
         codec=settings.compress,
-        date=_date(root, kernel),
+        date=_date(project.sources, kernel),
         cache=cache / "initrd",
     )
     return inputs, problems

@@ -22,11 +22,12 @@ from openssi_build.boot.provenance import Provenance, sbom_namespace
 from openssi_build.repository import image_versions
 from openssi_build.signing.signed_text import open_signed_text
 from openssi_build.signing.signers import GpgSigner
+from openssi_build.sources import SOURCES
 
 SUMS = image_versions.SUMS
 SIGNATURE, SBOM, PAGE = f"{SUMS}.gpg", "sbom.spdx.json", "index.html"
 TREE = "tftpboot"
-_TEMPLATES = Path(__file__).resolve().parents[3] / "packaging/templates"
+_TEMPLATES = SOURCES / "packaging/templates"
 
 
 def read_sums(directory: Path) -> dict[str, str]:

@@ -101,7 +101,7 @@ def update_netboot_images(
         provenance = Provenance(
             project.settings.repository,
             project.architecture,
-            source_package.read_source_version(project.root),
+            source_package.read_source_version(project.sources),
             _made_of(project, loader_tree, images) | layer_packages,
         )
         paths += [*media.media_kinds(parts), *layer_packages]
@@ -184,7 +184,9 @@ def _media(out: Path, sources: dict[str, Path]) -> list[str]:
 def select_images_to_publish(project: Project, result: NetbootResult) -> PublishedImages:
     """Return the images to publish: every file of the manifest, under a version that changes with the manifest and its keys."""
     content = "".join([hash_file(result.directory / manifest.SUMS), *sorted(result.signers)])
-    version = f"{source_package.read_source_version(project.root).version}.{sha256(content.encode()).hexdigest()[:12]}"
+    version = (
+        f"{source_package.read_source_version(project.sources).version}.{sha256(content.encode()).hexdigest()[:12]}"
+    )
     return PublishedImages(
         result.directory, (*result.paths, manifest.SUMS, manifest.SIGNATURE), project.architecture, version
     )

@@ -24,6 +24,7 @@ from openssi_build.cache import has_content, is_private
 from openssi_build.project import Project
 from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.index import tables
+from openssi_build.sources import list_kernel_files
 from openssi_build.upstream import apt
 from openssi_build.upstream.debian_packages import DebianPackage, extract_packages, read_debian_package, unpack_packages
 
@@ -39,7 +40,7 @@ class KernelDescription:
     suite: str  # a release, or its backports
     architecture: str
     package: str = ""  # the metapackage
-    deb: Path | None = None  # instead of it: a file such as `make bindeb-pkg` makes, below the checkout or absolute
+    deb: Path | None = None  # instead of it: a file such as `make bindeb-pkg` makes, below the site or absolute
     version: str | None = None  # that one and no other; by default the newest when first built, then held
     sha256: str | None = None  # of the image package's .deb; another one is refused
 
@@ -121,12 +122,11 @@ def find_parts(debs: Sequence[Path]) -> tuple[Path, ...]:
 
 
 def read_description(root: Path, name: str) -> KernelDescription:
-    """Read kernels/<name>.toml of the tree ``root``."""
-    path = root / "kernels" / f"{name}.toml"
-    if not path.exists():
-        choices = ", ".join(sorted(file.stem for file in path.parent.glob("*.toml")))
-        raise Error(f"{path}: no such kernel", hint=f"there are: {choices}")
-    return config.read_toml(path, KernelDescription)
+    """Read kernels/<name>.toml of the site ``root``, or else that of our sources."""
+    paths = list_kernel_files(root)
+    if name not in paths:
+        raise Error(f"{root}/kernels/{name}.toml: no such kernel", hint=f"there are: {', '.join(paths)}")
+    return config.read_toml(paths[name], KernelDescription)
 
 
 def record_path(project: Project, name: str) -> Path:

@@ -72,7 +72,7 @@ def build_derived_package(project: Project, derivation: Derivation) -> list[Path
     source = apt.show_source(f"{derivation.name}={recipe.version}" if recipe.version else derivation.name)
     if source.format != "3.0 (quilt)":
         raise Error(f"{source.name} {source.version}: source format {source.format}: only 3.0 (quilt) takes patches")
-    maintainer = _maintainer(project.root)
+    maintainer = _maintainer(project.sources)
     packages = [
         *BUILD_TOOLS,
         *parse_build_dependencies(source.build_depends, project.architecture, recipe.build_profiles),

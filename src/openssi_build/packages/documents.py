@@ -19,10 +19,10 @@ def make_documents(project: Project) -> None:
     destination, log = project.out / "docs", project.log / "docs.log"
     log.unlink(missing_ok=True)
     with chroot.Chroot(source_package.make_build_chroot(project)) as session:
-        session.copy_in(project.root / "docs", "/docs")
+        session.copy_in(project.sources / "docs", "/docs")
         make = ["make", "--directory=/docs", "--jobs=2", "OUT=/made", "all"]
         # The date that documents carry is that of the newest entry of the changelog.
-        epoch = str(source_package.read_source_version(project.root).epoch)
+        epoch = str(source_package.read_source_version(project.sources).epoch)
         session.run(make, env={"SOURCE_DATE_EPOCH": epoch}, log_to=log, timeout=_TIMEOUT)
         shutil.rmtree(destination, ignore_errors=True)
         shutil.copytree(session.path / "made", destination)

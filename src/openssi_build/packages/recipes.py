@@ -11,6 +11,7 @@ from pathlib import Path
 
 from openssi.core import config
 from openssi.core.errors import Error
+from openssi_build.sources import list_layers
 
 
 @dataclass(frozen=True)
@@ -47,9 +48,10 @@ class Derivation:
 
 
 def read_derivations(root: Path) -> list[Derivation]:
-    """Return the recipes of the tree ``root``, sorted by name; raises Error naming the file and the defect."""
-    recipes = sorted((root / "packaging" / "derived").glob("*/recipe.toml"))
-    return [_derivation(path.parent) for path in recipes]
+    """Return our recipes and those of the site ``root``, sorted by name; raises Error naming the file and the defect."""
+    layers = list_layers(root, "packaging/derived")
+    directories = {path.parent.name: path.parent for layer in layers for path in layer.glob("*/recipe.toml")}
+    return [_derivation(directories[name]) for name in sorted(directories)]
 
 
 def _derivation(directory: Path) -> Derivation:

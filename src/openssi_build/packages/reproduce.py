@@ -144,7 +144,7 @@ def build_twice(project: Project, keys: bytes) -> None:
 
     The differences are printed. A build that the cache has is not made again: it was built at another time.
     """
-    root, log, say = project.root, project.log, project.say
+    root, log, say = project.sources, project.log, project.say
     generated = client_files.render_client_files(project.settings.repository, keys)
     tree = source_package.hash_build_inputs(root, generated, "", ELSEWHERE)
     say("built as always")

@@ -68,7 +68,7 @@ def read_source_version(root: Path) -> SourceVersion:
 
 def make_build_chroot(project: Project) -> Path:
     """Return the tarball of the chroot that has the build dependencies of the checkout."""
-    with (project.root / "debian/control").open(encoding="utf-8") as stream:
+    with (project.sources / "debian/control").open(encoding="utf-8") as stream:
         relations = str(Deb822(stream)["Build-Depends"])
     return project.chroot_base([*BUILD_TOOLS, *parse_build_dependencies(relations, project.architecture)])
 
@@ -135,7 +135,7 @@ def build_source_package(
     Raises Error naming the failure and ``log``.
     """
     surroundings = surroundings or Surroundings()
-    root, base = project.root, make_build_chroot(project)
+    root, base = project.sources, make_build_chroot(project)
     results = project.cache / "builds" / f"openssi-{hash_build_inputs(root, generated, base.name, surroundings)}"
     make_once_checked(
         results, lambda directory: _build(root, base, generated, surroundings, log, directory), project.say

@@ -89,7 +89,7 @@ def publish_to_target(
     for line in _report_lines(result, table.to, dry_run, time.monotonic() - start):
         progress.say(line)
     if table in project.settings.publish and not dry_run:
-        release = read_source_version(project.root).version
+        release = read_source_version(project.sources).version
         if freshness.record_published_state(project.root, table.name, project.repo, release):
             progress.say(
                 f"noted in {freshness.FILE}: commit it, so that no checkout takes an older copy for the newest state"

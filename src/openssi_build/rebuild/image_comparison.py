@@ -41,7 +41,7 @@ def _compare_with_rebuild(
     project: Project, repository: PublishedRepository, images: ListedVersion, directory: Path
 ) -> str:
     """Return the first difference of the published ``images`` from those that this checkout makes, nothing if they are equal."""
-    own = source_package.read_source_version(project.root).version
+    own = source_package.read_source_version(project.sources).version
     if images.version.rpartition(".")[0] != own:
         return f"made by another checkout than this one of {own}: git checkout the commit of that version"
     bill = f"{images.directory}/{manifest.SBOM}"
