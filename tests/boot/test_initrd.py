@@ -143,7 +143,7 @@ def kernel_of(
     return replace(other, name=kernel.name)  # by which the checkout knows the release that busybox comes from
 
 
-@pytest.mark.parametrize("card", exhaustive_except(CARDS, "virtio-net-pci", "usb-net"))
+@pytest.mark.parametrize("card", exhaustive_except(CARDS, "virtio-net-pci"))
 def test_a_card_with_its_driver_alone_comes_to_its_root_over_nfs(
     card: str, kernel_of: qualified_kernels.QualifiedKernel, server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:
@@ -181,6 +181,7 @@ def test_with_the_wrong_driver_it_says_which_card_there_is_and_offers_a_shell(
     assert "8086" in node.command("cat /sys/bus/pci/devices/*/vendor")[1]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("entry", [BOOTIF, f"ssi.server={nfs_server.ADDRESS}"], ids=["BOOTIF", "ssi.server"])
 def test_of_two_cards_that_get_a_lease_the_one_of_the_interconnect_is_taken(
     entry: str, server: nfs_server.Server, make: Make, boot: Boot
@@ -193,6 +194,7 @@ def test_of_two_cards_that_get_a_lease_the_one_of_the_interconnect_is_taken(
     node.wait("HANDED OVER pid 1 node 1", TIMEOUT, fail=FAILS)
 
 
+@pytest.mark.exhaustive
 def test_late_dhcp_and_a_refused_root_are_reported_and_tried_again(
     server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:
@@ -246,6 +248,7 @@ def test_the_rescue_entry_gives_a_shell_with_the_network_up_and_the_overlay_wins
     assert node.command("modprobe e1000e && ls -d /sys/bus/pci/drivers/e1000e/0000:*")[0] == 0
 
 
+@pytest.mark.exhaustive
 def test_a_usb_keyboard_gets_its_driver_in_the_rescue_shell(make: Make, boot: Boot) -> None:
     cable = ["-netdev", "user,id=net,restrict=on", "-device", "virtio-net-pci,netdev=net,romfile="]
     keyboard = ["-device", "qemu-xhci", "-device", "usb-kbd"]
@@ -255,6 +258,7 @@ def test_a_usb_keyboard_gets_its_driver_in_the_rescue_shell(make: Make, boot: Bo
     assert node.command("until ls -d /sys/bus/hid/drivers/hid-generic/0003:*; do sleep 1; done")[0] == 0
 
 
+@pytest.mark.exhaustive
 def test_the_root_is_mounted_over_a_vlan_with_the_mtu_and_routes_of_dhcp(
     server: nfs_server.Server, make: Make, boot: Boot
 ) -> None:
@@ -321,6 +325,7 @@ def _damage(path: Path, module: str) -> None:
     path.write_bytes(image)
 
 
+@pytest.mark.exhaustive
 def test_a_damaged_module_is_named_on_the_console(server: nfs_server.Server, make: Make, boot: Boot) -> None:
     path = make("e1000")
     _damage(path, "e1000")
@@ -329,6 +334,7 @@ def test_a_damaged_module_is_named_on_the_console(server: nfs_server.Server, mak
     node.wait(r"ssi: error: no network interface", TIMEOUT)
 
 
+@pytest.mark.exhaustive
 def test_the_kernel_asks_for_the_driver_of_a_phy_and_an_auxiliary_device_gets_its_own(
     project: Project, root: Path, cache: Path, boot: Boot, tmp_path: Path
 ) -> None:
@@ -367,6 +373,7 @@ def test_mkinitrd_verify_reports_for_each_card_whether_it_gets_a_lease(
     assert "module 8139cp does not load" in table["rtl8139"]["words"]
 
 
+@pytest.mark.exhaustive
 def test_an_image_that_is_cut_off_ends_in_the_kernels_own_words(make: Make, boot: Boot) -> None:
     path = make("e1000")
     path.write_bytes(path.read_bytes()[:-200_000])

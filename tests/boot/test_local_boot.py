@@ -178,6 +178,7 @@ def test_a_uefi_machine_starts_from_its_own_disk_also_after_a_power_cut(
     assert ("Kernel is locked down" in text) == secure
 
 
+@pytest.mark.exhaustive
 def test_what_the_power_cut_left_undone_is_done_by_the_next_run(
     maker: Maker, cut: Path, server: BootServer, tmp_path: Path
 ) -> None:

@@ -114,7 +114,8 @@ def test_a_missing_kernel_is_reported_and_requested_again(
         node.wait(up(NODES[way.card]), TIMEOUT)
 
 
-@pytest.mark.parametrize("loaders", exhaustive_except(["ipxe", "grub pxelinux"], "ipxe"))  # they wait side by side
+@pytest.mark.exhaustive  # the missing kernel takes the same way to the next try
+@pytest.mark.parametrize("loaders", ["ipxe", "grub pxelinux"])  # they wait side by side
 def test_a_server_that_dies_half_way_is_reported_and_tried_again(
     loaders: str, served: NetbootDirectory, tmp_path: Path
 ) -> None:
@@ -144,7 +145,8 @@ def test_a_server_that_dies_half_way_is_reported_and_tried_again(
             node.wait(up(NODES[WAYS[name].card]), TIMEOUT)
 
 
-@pytest.mark.parametrize("how", exhaustive_except(["cut", "silent"], "cut"))
+@pytest.mark.exhaustive  # the missing kernel takes the same way to the next try
+@pytest.mark.parametrize("how", ["cut", "silent"])
 def test_a_web_server_that_dies_half_way_is_reported_and_tftp_takes_over(
     how: str, served: NetbootDirectory, tmp_path: Path
 ) -> None:

@@ -28,7 +28,7 @@ def iso(image: Path) -> list[str]:
     return ["-boot", "d", "-cdrom", str(image)]
 
 
-@pytest.mark.exhaustive  # the walk and the medium with an identity boot from a floppy, too
+@pytest.mark.exhaustive  # the walk boots from a floppy, too
 @pytest.mark.parametrize("name", CARDS)
 def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: NetbootDirectory, tmp_path: Path) -> None:
     row = NODES[name]
@@ -40,7 +40,12 @@ def test_a_node_without_a_rom_boots_from_the_floppy(name: str, slirp: NetbootDir
 
 
 @pytest.mark.parametrize(
-    ("kind", "words"), [(media.USB, usb), (media.ISO, iso), (media.ISO, usb)], ids=["usb", "iso", "iso-stick"]
+    ("kind", "words"),
+    [
+        pytest.param(media.USB, usb, id="usb"),
+        pytest.param(media.ISO, iso, id="iso", marks=pytest.mark.exhaustive),
+        pytest.param(media.ISO, usb, id="iso-stick", marks=pytest.mark.exhaustive),
+    ],
 )
 def test_usb_stick_and_cd_boot_a_bios_machine(
     kind: str, words: object, served: NetbootDirectory, server: BootServer
@@ -54,6 +59,7 @@ def test_usb_stick_and_cd_boot_a_bios_machine(
         node.wait(up(replace(row, mac=first)), TIMEOUT)
 
 
+@pytest.mark.exhaustive  # test_netboot_uefi.py boots a CD with an identity
 def test_a_medium_with_an_identity_needs_no_dhcp(
     served: NetbootDirectory, server: BootServer, root: Path, tmp_path: Path
 ) -> None:
@@ -67,7 +73,7 @@ def test_a_medium_with_an_identity_needs_no_dhcp(
     assert "DHCPACK" not in server.log.read_text()
 
 
-@pytest.mark.exhaustive  # the test before it has the same script for one card
+@pytest.mark.exhaustive
 def test_a_medium_with_an_identity_takes_the_second_card_if_the_first_has_no_cable(
     served: NetbootDirectory, server: BootServer, tmp_path: Path
 ) -> None:

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from support.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up
-from support.tools import exhaustive_except
 
 from openssi_build.lab.isolated_server import BootServer, netdev_words
 
@@ -14,7 +13,8 @@ pytestmark = pytest.mark.boot
 ROMS = [name for name in CARDS if name != "tulip"]
 
 
-@pytest.mark.parametrize("name", exhaustive_except(ROMS, "e1000e"))  # with rt; test_initrd.py boots cloud
+@pytest.mark.exhaustive  # the next test boots by PXE, too
+@pytest.mark.parametrize("name", ROMS)
 def test_a_node_boots_by_pxe(name: str, server: BootServer) -> None:
     # These ROMs are iPXE's. Here they are taken for any maker's, so that pxelinux uses the card through them; with iPXE's
     # own drivers each card boots from the floppy.

@@ -53,6 +53,7 @@ def test_shim_and_grub_boot_a_node_by_tftp(firmware: str, server: BootServer) ->
         assert ("Kernel is locked down" in node.text) == secure
 
 
+@pytest.mark.exhaustive
 def test_uefi_boots_by_http(server: BootServer) -> None:
     with reaching(server, booted(server, *NO_PXE), up(NODES["virtio-net-pci"])):
         pass
@@ -80,6 +81,7 @@ def press(node: Machine, *keys: str) -> None:
         node.monitor("send-key", keys=[{"type": "qcode", "data": key}])
 
 
+@pytest.mark.exhaustive
 def test_escape_shows_the_choices_and_the_rescue_shell_is_one(server: BootServer) -> None:
     with reaching(server, booted(server, *NO_IPV6), "Esc shows the choices") as node:
         press(node, "esc")
@@ -88,6 +90,7 @@ def test_escape_shows_the_choices_and_the_rescue_shell_is_one(server: BootServer
         node.wait("ssi: ssi.rescue: the interconnect is up", TIMEOUT)
 
 
+@pytest.mark.exhaustive
 def test_ipxe_boots_a_node_that_asks_for_etherboot(server: BootServer) -> None:
     with reaching(server, booted(server, *NO_IPV6, node="etherboot"), up(NODES["etherboot"])):
         pass
@@ -112,15 +115,17 @@ def disc(image: Path) -> list[str]:
 
 
 # The ISO is written to a stick here; as a CD it boots below.
-MEDIA = pytest.mark.parametrize("kind", exhaustive_except([media.USB, media.ISO], media.USB))
+MEDIA = pytest.mark.parametrize("kind", [media.USB, media.ISO])
 
 
+@pytest.mark.exhaustive
 @MEDIA
 def test_a_stick_boots_a_uefi_machine(kind: str, served: NetbootDirectory, server: BootServer) -> None:
     with server.machine("medium", booted(server, *stick(served.directory / kind), medium=True)) as node:
         node.wait(up(NODES["virtio-net-pci"]), TIMEOUT)
 
 
+@pytest.mark.exhaustive
 @MEDIA
 def test_a_medium_under_secure_boot_says_why_it_finds_no_card(
     kind: str, served: NetbootDirectory, server: BootServer
