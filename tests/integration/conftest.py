@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support.gpg_signer import EphemeralSigner
 from support.publishing import End, SignedRepository, object_server, ssh_server, web_server
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi_build import settings
 
@@ -40,7 +40,7 @@ def site(tmp_path: Path, signer: EphemeralSigner) -> SignedRepository:
     return SignedRepository(tmp_path, signer)
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(params=exhaustive_except(KINDS, "directory"))
 def end(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[End]:
     """An empty target of each kind, and the address at which clients find it."""
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.odd_repositories import DAY, PACKAGES, Keys, Variant
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi_build.signing import gpg
 from openssi_build.upstream import chroot
@@ -130,7 +130,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]
         yield top, uri
 
 
-@pytest.fixture(scope="module", params=SUITES)
+@pytest.fixture(scope="module", params=exhaustive_except(SUITES, "trixie"))
 def client(request: pytest.FixtureRequest, cache: Path) -> Iterator[AptClient]:
     """A machine of each suite that knows no other repository."""
     needs("mmdebstrap")
@@ -160,7 +160,9 @@ def outcome(client: AptClient) -> tuple[str, str]:
     return WARNS if updated.complaints else OK, output
 
 
-@pytest.mark.parametrize("name", ROWS)
+@pytest.mark.parametrize(
+    "name", exhaustive_except(ROWS, "InRelease and SHA256 alone, Packages.xz alone", "unknown key")
+)
 def test_apt_takes_or_refuses(name: str, client: AptClient, site: tuple[Path, str], keys: Keys) -> None:
     top, uri = site
     row = ROWS[name]

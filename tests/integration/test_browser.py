@@ -40,7 +40,7 @@ FAINT_TEXTS = """
 """
 
 
-@pytest.mark.parametrize("most", [300, 1])
+@pytest.mark.parametrize("most", [pytest.param(300, marks=pytest.mark.exhaustive), 1])
 def test_the_pages_fit_a_phone_and_can_be_read_in_light_and_dark(
     most: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

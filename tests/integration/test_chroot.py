@@ -334,6 +334,7 @@ def ordinary_user(tmp_path: Path) -> Iterator[list[str]]:
         run.run(["userdel", name])
 
 
+@pytest.mark.exhaustive  # it makes a Debian from nothing
 def test_an_ordinary_user_makes_and_uses_chroots_too(ordinary_user: list[str], root: Path) -> None:
     program = root / "tests/support/programs/ordinary_chroot.py"
     # Not below tmp_path: pytest makes that for its own user alone. The modules are copied, for the checkout may be closed to others.

@@ -225,7 +225,7 @@ endpoint = "{objects.endpoint}"
             pipeline = open_pipeline(
                 workflow, origin, cache, {**key, "OPENSSI_READ_TOKEN": "a-token-of-this-test"}, credentials
             )
-            # So that two builds are compared, and not one with itself. Without --exhaustive, test_rebuild.py compares them.
+            # So that two builds are compared, and not one with itself. Without --exhaustive, test_reproduce.py compares them.
             pipeline.compiles = "rebuild"
             with gitlab_api(pipeline) as variables:
                 pipeline.base = {**pipeline.base, **variables}

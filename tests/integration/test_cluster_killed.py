@@ -25,14 +25,17 @@ def no_waiting_for_other_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.sync", lambda: None)
 
 
+@pytest.mark.exhaustive
 def test_making_the_first_node_can_be_killed_anywhere(memory: Path) -> None:
     assert len(list(takewhile(partial(killed_make, memory), count(1)))) > 100
 
 
+@pytest.mark.exhaustive
 def test_undoing_can_be_killed_anywhere(memory: Path) -> None:
     assert len(list(takewhile(partial(killed_undo, memory), count(1)))) > 100
 
 
+@pytest.mark.exhaustive
 def test_adding_a_node_can_be_killed_anywhere(memory: Path) -> None:
     assert len(list(takewhile(partial(killed_add, memory), count(1)))) > 60
 
@@ -74,6 +77,7 @@ def killed_ksync(directory: Path, monkeypatch: pytest.MonkeyPatch, step: int) ->
     return died
 
 
+@pytest.mark.exhaustive
 def test_ssi_ksync_can_be_killed_anywhere_and_what_nodes_boot_is_there(
     memory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

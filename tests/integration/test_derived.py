@@ -219,6 +219,7 @@ def test_what_can_not_be_built_is_named_and_left_out(
     assert (tree / "out/log/derived-procps.log").read_text().count("ps-node.patch")
 
 
+@pytest.mark.exhaustive
 def test_a_patch_of_debian_that_no_longer_applies_is_named_too(root: Path, cache: Path, tmp_path: Path) -> None:
     recipe = tmp_path / "packaging/derived/procps"
     shutil.copytree(root / "packaging/derived/procps", recipe)

@@ -49,6 +49,7 @@ def builder(
         yield chroot, kernel.abi
 
 
+@pytest.mark.exhaustive  # it compiles a driver; test_mkinitrd.py has a package that changes the image
 def test_a_driver_of_dkms_is_in_the_image_until_its_package_is_purged(builder: tuple[Chroot, str]) -> None:
     chroot, version = builder
     (chroot.path / "etc/mkinitrd/modules").write_text("r8169\n")

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from support.odd_packages import make_odd_packages
 from support.publishing import SignedRepository
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi.core import run
 from openssi.core.errors import Error
@@ -79,7 +79,7 @@ def published(odd: list[Odd], tmp_path_factory: pytest.TempPathFactory) -> Itera
         yield uri, site.keyring.read_bytes()
 
 
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+@pytest.fixture(scope="module", params=exhaustive_except(["bookworm", "trixie"], "trixie"))
 def machine(request: pytest.FixtureRequest, project: Project) -> Iterator[AptClient]:
     """A machine of each suite; the newer one has dpkg-source, too."""
     needs("mmdebstrap")

@@ -77,6 +77,7 @@ def _by_modprobe(kernel: Modules) -> dict[str, set[str]]:
     return needed
 
 
+@pytest.mark.exhaustive
 def test_every_module_needs_what_modprobe_says(kernel: Modules) -> None:
     theirs = _by_modprobe(kernel)
     ours = {name: set(kernel.closure([name])) for name in kernel.dependencies}
@@ -137,6 +138,7 @@ def test_every_alias_of_a_bus_is_found_as_modprobe_finds_it(kernel: Modules) -> 
     assert ours == theirs
 
 
+@pytest.mark.exhaustive
 def test_drivers_say_their_firmware_as_modinfo_does(kernel: Modules) -> None:
     drivers_with_firmware = 0
     for driver in network_drivers.list_network_drivers(kernel):
@@ -192,6 +194,7 @@ def test_mkinitramfs_of_a_member_does_not_look_for_the_root_s_disk(
     assert (place.path / "modules-policy").read_text() == "dep\nmost none\n"
 
 
+@pytest.mark.exhaustive
 def test_the_firmware_of_all_network_drivers_is_what_mkinitramfs_takes(
     peer: tuple[chroot.Chroot, Modules, list[Path]], tmp_path: Path
 ) -> None:

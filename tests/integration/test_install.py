@@ -101,6 +101,7 @@ def made(machine: PackageChroot) -> None:
     assert (machine.tree / "etc/clustertab").exists(), output
 
 
+@pytest.mark.exhaustive
 def test_whatever_is_removed_or_purged_first_the_machine_is_given_back(machine: PackageChroot) -> None:
     orders: list[list[tuple[str, ...]]] = [
         [("purge", "openssi"), ("purge", "openssi-tools")],
@@ -117,6 +118,7 @@ def test_whatever_is_removed_or_purged_first_the_machine_is_given_back(machine: 
         assert not (machine.tree / "var/lib/openssi").exists(), order
 
 
+@pytest.mark.exhaustive
 def test_what_can_not_give_the_machine_back_is_refused_and_it_still_can_be(machine: PackageChroot) -> None:
     made(machine)
     machine.session.run(["ssi-addnode", "--yes", "--mac", "52:54:00:00:00:02"])
@@ -150,6 +152,7 @@ def test_what_can_not_give_the_machine_back_is_refused_and_it_still_can_be(machi
     assert machine.picture() == machine.before
 
 
+@pytest.mark.exhaustive
 def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed(machine: PackageChroot) -> None:
     code, output = machine.apt("install", *machine.debs)
     assert code == 0, output
@@ -164,7 +167,10 @@ def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed
     assert (machine.tree / "etc/clustertab").exists()
 
 
-@pytest.mark.parametrize(("card", "reason"), [("eth9", "card 'eth9': expected one with an address"), ("", "card ''")])
+@pytest.mark.parametrize(
+    ("card", "reason"),
+    [("eth9", "card 'eth9': expected one with an address"), pytest.param("", "card ''", marks=pytest.mark.exhaustive)],
+)
 def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(
     machine: PackageChroot, card: str, reason: str
 ) -> None:
@@ -177,6 +183,7 @@ def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(
     assert machine.picture() == machine.before
 
 
+@pytest.mark.exhaustive
 def test_a_person_is_asked_again_after_a_bad_answer(machine: PackageChroot) -> None:
     code, output = machine.apt("install", *machine.debs)
     assert code == 0, output
@@ -196,6 +203,7 @@ def test_a_person_is_asked_again_after_a_bad_answer(machine: PackageChroot) -> N
     assert "7\t10.0.0.1\t" in (machine.tree / "etc/clustertab").read_text()
 
 
+@pytest.mark.exhaustive
 def test_4_5_files_of_the_same_names_can_be_installed_before_and_after(machine: PackageChroot) -> None:
     session = machine.session
     packages = ["graphviz", "ctdb", "bash-completion"]

@@ -202,6 +202,21 @@ def test_the_cloud_kernel_is_configured_on_a_full_boot_and_gets_its_image_from_t
     assert "openssi-initrd.img" not in _problems(machine)
 
 
+def _install_firmware(machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel) -> None:
+    _make_init_node(machine, kernel)
+    (machine.tree / "etc/mkinitrd/modules").write_text("e1000\nr8169\n")
+    _apt_get(machine, "install", "/more/firmware-realtek.deb")
+
+
+def test_firmware_that_is_installed_later_gets_into_the_image(
+    machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel
+) -> None:
+    _install_firmware(machine, kernel)
+    contents = machine.session.output(["mkinitrd", "--list", f"/boot/openssi-initrd.img-{kernel.abi}"]).decode()
+    assert "rtl_nic/rtl8168d-1.fw" in contents
+
+
+@pytest.mark.exhaustive
 def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_old_ones(
     machine: PackageChroot, kernel: qualified_kernels.QualifiedKernel
 ) -> None:
@@ -213,9 +228,7 @@ def test_whatever_a_package_brings_dpkg_ends_well_and_images_are_right_or_the_ol
     def contents() -> str:
         return machine.session.output(["mkinitrd", "--list", f"/boot/{image.name}"]).decode()
 
-    _make_init_node(machine, kernel)
-    (lists / "modules").write_text("e1000\nr8169\n")
-    apt_get("install", "/more/firmware-realtek.deb")
+    _install_firmware(machine, kernel)
     assert "rtl_nic/rtl8168d-1.fw" in contents()
 
     # other flavours beside the chosen kernel, of which one lacks a driver of the list

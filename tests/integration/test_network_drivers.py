@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.initrd_peers import list_peer_modules
-from support.tools import ROOT, needs
+from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.initrd import drivers, selection
 from openssi.kernel import network_drivers
@@ -63,7 +63,7 @@ class TableOfAliases(ModinfoCache):
         return {alias.partition(":")[0] for alias in self.read_field(name, "alias") if ":" in alias}
 
 
-@pytest.fixture(scope="module", params=["trixie-amd64", "trixie-cloud-amd64"])
+@pytest.fixture(scope="module", params=exhaustive_except(["trixie-amd64", "trixie-cloud-amd64"], "trixie-amd64"))
 def kernel(
     request: pytest.FixtureRequest, root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Modules:

@@ -54,6 +54,8 @@ from openssi_build.verify import verifier
 
 pytestmark = pytest.mark.integration
 BIG = 3_000_000
+# Without --exhaustive, the other tests go to a directory alone.
+EACH_KIND = pytest.mark.parametrize("end", ["directory", "ssh", "s3"], indirect=True)
 
 
 def noise(size: int) -> bytes:
@@ -93,6 +95,7 @@ def test_publishes_in_one_second_are_different_files_to_a_client_that_asks_by_da
     assert len(dates) == 4
 
 
+@EACH_KIND
 def test_the_second_time_nothing_is_uploaded_and_a_dry_run_writes_nothing(end: End, site: SignedRepository) -> None:
     site.add("probe", "1.0")
     would = bring(site, end, dry_run=True)
@@ -128,6 +131,7 @@ def test_what_the_tree_drops_stays_until_no_client_can_name_it(end: End, site: S
         assert json.loads(target.read(STATE) or b"") == {"doomed": {}}
 
 
+@EACH_KIND
 def test_a_publisher_that_does_not_descend_from_what_is_there_is_refused_and_pull_helps(
     end: End, site: SignedRepository, tmp_path: Path, signer: EphemeralSigner
 ) -> None:
@@ -283,6 +287,7 @@ class Tampering:
                 self.inner.write(item.path, bytes(item.size))
 
 
+@EACH_KIND
 def test_a_byte_that_changed_on_the_way_never_becomes_public(end: End, site: SignedRepository) -> None:
     site.add("probe", "1.0")
     with end.open() as target, pytest.raises(Error, match=r"probe_1.0_amd64.deb has other bytes there"):
@@ -308,6 +313,7 @@ def test_a_file_that_has_grown_since_it_was_listed_does_not_fill_the_disk(
     assert (tmp_path / "whole" / path).read_bytes() == (site.repo / path).read_bytes()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("end", ["ssh", "s3"], indirect=True)
 def test_a_connection_that_is_cut_leaves_the_old_repository_and_the_next_run_goes_on(
     end: End, site: SignedRepository, cache: Path
@@ -348,6 +354,7 @@ def test_a_connection_that_is_cut_leaves_the_old_repository_and_the_next_run_goe
         assert (client.said, client.seen()) == (b"", "2.0")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("kind", ["directory", "ssh"])
 def test_a_full_disk_leaves_the_old_repository_and_with_more_room_it_goes_on(
     kind: str, site: SignedRepository, tmp_path: Path, root: Path

@@ -17,6 +17,7 @@ from support.publishing import (
     End,
     SignedRepository,
 )
+from support.tools import exhaustive_except
 
 from openssi.core.errors import Error
 from openssi_build.publish import tree
@@ -26,6 +27,7 @@ from openssi_build.publish.targets.directory import DirectoryTarget
 from openssi_build.publish.tree import TreeItem
 
 pytestmark = pytest.mark.integration
+DIRECTORIES = exhaustive_except(["directory", "ssh"], "directory")
 
 FOREIGN = {
     "blog/post.html": b"x",
@@ -96,7 +98,7 @@ def test_a_file_of_others_in_the_way_is_an_error_before_anything_is_written(
     assert contents(end) == {path: b"theirs"}
 
 
-@pytest.mark.parametrize("end", ["directory", "ssh"], indirect=True)
+@pytest.mark.parametrize("end", DIRECTORIES, indirect=True)
 @pytest.mark.parametrize("kind", ["directory", "link", "link to a directory"])
 def test_a_directory_or_a_link_of_others_in_the_way_is_an_error_too(
     kind: str, end: End, site: SignedRepository, tmp_path: Path
@@ -201,6 +203,7 @@ class Mortal:
         self.inner.remove_directories(paths)
 
 
+@pytest.mark.exhaustive  # test_killed_operations.py kills a publisher at some points
 @pytest.mark.parametrize("end", ["directory"], indirect=True)
 def test_a_publisher_killed_at_any_point_leaves_no_file_of_its_own_unrecorded(
     end: End, site: SignedRepository, tmp_path: Path
@@ -243,7 +246,7 @@ def test_a_publisher_killed_at_any_point_leaves_no_file_of_its_own_unrecorded(
     assert FOREIGN.items() <= contents(end).items()
 
 
-@pytest.mark.parametrize("end", ["directory", "ssh"], indirect=True)
+@pytest.mark.parametrize("end", DIRECTORIES, indirect=True)
 def test_a_forged_list_of_files_leads_nowhere_else(end: End, site: SignedRepository, tmp_path: Path) -> None:
     add_with_page(site, "probe", "1.0")
     bring(site, end)
@@ -282,7 +285,7 @@ def test_a_forged_list_of_files_leads_nowhere_else(end: End, site: SignedReposit
         bring(site, end)
 
 
-@pytest.mark.parametrize("end", ["directory", "ssh"], indirect=True)
+@pytest.mark.parametrize("end", DIRECTORIES, indirect=True)
 @pytest.mark.parametrize("name", [LOCK, f"{STATE}.new", f"{OWN}.new", f".{OWN}.publish", ".index.html.publish"])
 def test_a_link_at_a_name_of_the_publisher_is_not_followed(
     name: str, end: End, site: SignedRepository, tmp_path: Path
@@ -301,7 +304,7 @@ def test_a_link_at_a_name_of_the_publisher_is_not_followed(
     assert victim.read_bytes() == b"x"
 
 
-@pytest.mark.parametrize("end", ["directory", "ssh"], indirect=True)
+@pytest.mark.parametrize("end", DIRECTORIES, indirect=True)
 def test_a_directory_that_becomes_a_link_leads_no_deletion_elsewhere(end: End, tmp_path: Path) -> None:
     top, victim = end.directory(), tmp_path / "victim"
     assert top

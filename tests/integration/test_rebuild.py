@@ -45,7 +45,13 @@ def uri(built_repo: Path) -> Iterator[str]:
         yield uri
 
 
-@pytest.mark.parametrize(("only", "some"), [("openssi", "openssi-tools"), ("images", "boot images (amd64)")])
+@pytest.mark.parametrize(
+    ("only", "some"),
+    [
+        pytest.param("openssi", "openssi-tools", marks=pytest.mark.exhaustive),  # test_reproduce.py compares two builds
+        ("images", "boot images (amd64)"),
+    ],
+)
 def test_what_is_published_is_made_again_bit_for_bit(
     second: Project, built_repo: Path, uri: str, only: str, some: str
 ) -> None:

@@ -16,7 +16,7 @@ import pytest
 from support.checkout import clone
 from support.gpg_signer import EphemeralSigner
 from support.package_chroot import small_base
-from support.tools import needs
+from support.tools import exhaustive_except, needs
 
 from openssi.core import files
 from openssi.core.errors import Error
@@ -64,7 +64,7 @@ def debian(built_repo: Path, uri: str, preferences: str, cache: Path) -> Iterato
         yield client
 
 
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+@pytest.fixture(scope="module", params=exhaustive_except(["bookworm", "trixie"], "trixie"))
 def alone(request: pytest.FixtureRequest, cache: Path) -> Iterator[AptClient]:
     """A machine of each suite that has no source but the one of the test."""
     needs("mmdebstrap")
@@ -144,7 +144,7 @@ def package(directory: Path, name: str, version: str, architecture: str = "amd64
     return path
 
 
-@pytest.mark.parametrize("form", ["xz", "gz", "zst"])
+@pytest.mark.parametrize("form", exhaustive_except(["xz", "gz", "zst"], "xz"))
 def test_both_apts_read_every_form_that_we_write(form: str, alone: AptClient, tmp_path: Path) -> None:
     needs("gpg")
     signer = EphemeralSigner(tmp_path / "gpg")
@@ -327,6 +327,7 @@ def test_verify_names_what_no_client_could_install(project: Project, root: Path,
     assert any("needy 1.0: Depends: bash (>= 99)" in line for line in lines)
 
 
+@pytest.mark.exhaustive
 def test_verify_sees_with_real_apt_that_the_pin_does_not_hold(
     project: Project, root: Path, cache: Path, tmp_path: Path
 ) -> None:

@@ -16,7 +16,8 @@ from openssi_build.upstream import chroot
 from openssi_build.upstream.chroot_base import make_chroot_base
 from openssi_build.verify import apt_clients, loopback_web, published_tree, verifier
 
-pytestmark = pytest.mark.integration
+# Every run kills writers at some of their steps: test_killed_operations.py, test_repository_writers.py.
+pytestmark = [pytest.mark.integration, pytest.mark.exhaustive]
 TRIED = 12  # states that apt looks at
 
 

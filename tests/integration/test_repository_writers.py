@@ -14,7 +14,7 @@ import pytest
 from support.gpg_signer import EphemeralSigner
 from support.publishing import Client, web_server
 from support.repositories import AsApt, SmallRepository, missing_images
-from support.tools import needs, unshare
+from support.tools import exhaustive_except, needs, unshare
 from support.waiting import eventually, exit_status
 
 from openssi.core import files, run
@@ -127,6 +127,7 @@ def test_a_writer_killed_at_any_moment_leaves_what_apt_accepts(site: SmallReposi
     assert names(site.repo) == set(indexed), "a file in the pool that no index names"
 
 
+@pytest.mark.exhaustive  # test_publish.py has such a reader during five
 def test_a_reader_in_a_loop_sees_no_error_during_a_hundred_publishes(site: SmallRepository, cache: Path) -> None:
     site.settings = RepositorySettings(packages=("*",))
     version = 0
@@ -154,7 +155,7 @@ def test_a_reader_in_a_loop_sees_no_error_during_a_hundred_publishes(site: Small
         assert client.seen() == f"{PUBLISHES + 1}.0"
 
 
-@pytest.mark.parametrize("change", ["add", "promote", "withdraw"])
+@pytest.mark.parametrize("change", exhaustive_except(["add", "promote", "withdraw"], "promote"))
 def test_a_full_disk_publishes_nothing_by_half(change: str, tmp_path: Path, root: Path) -> None:
     needs("unshare")
     site = SmallRepository(tmp_path / "published", suite_tables=(SuiteSettings("testing"),))

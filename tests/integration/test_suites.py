@@ -326,6 +326,7 @@ def test_what_is_published_pulled_and_verified_follows_from_the_releases_of_all_
     assert any(fault.startswith("dists/trixie-testing/main/binary-amd64/Packages.xz") for fault in faults)
 
 
+@pytest.mark.exhaustive  # test_killed_operations.py kills it at some
 def test_a_promotion_killed_at_any_step_changes_all_suites_or_none(tmp_path: Path) -> None:
     needs("gpg", "gpgv")
     site = SignedRepository(tmp_path)

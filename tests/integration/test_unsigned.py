@@ -440,6 +440,7 @@ def offer_artifacts(directory: Path, place: Path) -> dict[str, str]:
     return {"GITLAB_CI": "true", "CI_PROJECT_ID": "1", "CI_PIPELINE_ID": "2", "OPENSSI_READ_TOKEN": "a token"}
 
 
+@pytest.mark.exhaustive  # test_ci.py signs on this machine
 def test_a_bare_debian_signs_after_the_one_line_of_the_workflow(
     built: tuple[Path, str], root: Path, cache: Path, tmp_path: Path
 ) -> None:

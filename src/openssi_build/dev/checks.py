@@ -96,6 +96,8 @@ _RANDOM_TESTS = {
     "writers": ("tests/integration/test_killed_operations.py", "--kills", 1000),
     "failover": ("tests/failover/test_random_losses.py", "--losses", 50),
 }
+# Of the random inputs, without --exhaustive; that has the defaults of tests/conftest.py.
+_FEWER = ("--mutations=100", "--packages=50", "--kills=20")
 _EXTRA = "failover"  # a dozen boots of Debian: only when it is named
 _SUITES = ("unit", "integration", "boot", _EXTRA)  # the directories of tests
 
@@ -159,7 +161,7 @@ def pytest_command(only: str, match: str, *, exhaustive: bool) -> list[str]:
     parallel = ["-n", str(_count_workers(only)), "--dist", "loadfile", "--no-loadscope-reorder"]
     times = ["--durations=25", "--durations-min=0.5", "--file-times=out/log/test-times.txt"]
     selection = [_select(only), *(["-k", match] if match else [])]
-    selection += [] if exhaustive else ["-m", "not exhaustive"]
+    selection += [] if exhaustive else [*_FEWER, "-m", "not exhaustive"]
     return ["python", "-m", "pytest", *parallel, *times, *selection]
 
 

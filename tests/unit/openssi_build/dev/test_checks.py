@@ -49,7 +49,7 @@ def test_whole_files_are_tested_in_our_order_and_the_slowest_tests_are_printed(m
     command = ["python", "-m", "pytest", "-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"]
     command += ["--durations=25", "--durations-min=0.5", "--file-times=out/log/test-times.txt"]
     assert checks.pytest_command("", "", exhaustive=True) == [*command, "--ignore=tests/failover"]
-    chosen = ["tests/boot", "-k", "a and b", "-m", "not exhaustive"]
+    chosen = ["tests/boot", "-k", "a and b", "--mutations=100", "--packages=50", "--kills=20", "-m", "not exhaustive"]
     assert checks.pytest_command("boot", "a and b", exhaustive=False) == [*command, *chosen]
     assert checks.pytest_command("failover", "", exhaustive=False)[3:5] == ["-n", "1"]
 
