@@ -180,9 +180,7 @@ def test_what_is_gone_or_changed_is_named(
     path: str,
     damage: Callable[[Path], None],
     fault: str,
-    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(verifier, "_check_dependencies", lambda *_: None)  # it reads all of Debian's lists
     damage(published.repo / path)
     faults = said(published, project)
     name = path.replace("/v1/", "/current/") if "signature" in fault else path
