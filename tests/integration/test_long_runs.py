@@ -140,6 +140,7 @@ def test_exhaustive_is_recorded_with_the_unit_tests_as_one_file(small, monkeypat
     assert small.run(only="", exhaustive=True) == "cd"
     assert small.table() == ["passed"]
     assert small.run(only="", exhaustive=True) == ""
+    assert small.run(only="unit/test_d.py", exhaustive=True) == "d"
 
 
 @pytest.mark.exhaustive

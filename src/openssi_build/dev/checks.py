@@ -121,7 +121,8 @@ def run_tests(
     if not only:
         run_linters(project)
     if is_long:
-        run_test_files(project, collect_test_files(project, [_select(only)]), piece, workers=_count_workers(only))
+        names = [_select(only)] if is_file else collect_test_files(project, [_select(only)])
+        run_test_files(project, names, piece, workers=_count_workers(only))
         return
     if run_interactive(pytest_command(only, match, exhaustive=bool(match)), cwd=project.root) != 0:
         raise Error("tests failed")
