@@ -21,8 +21,7 @@ _Fault = tuple[str, str]  # cause, remedy
 def check_copyright(root: Path, shipped: Collection[str]) -> None:
     """Raise Error, with the first fault, unless ``root``/debian/copyright is in format 1.0 and covers ``shipped``.
 
-    ``shipped`` holds the files of the source package, relative to ``root``. Before it is built, call
-    ``check_copyright(root, list_shipped_files(root))``.
+    ``shipped`` holds the files of the source package, relative to ``root``.
     """
     path = root / "debian/copyright"
     try:

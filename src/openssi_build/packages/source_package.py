@@ -19,6 +19,7 @@ from openssi.core.run import output
 from openssi_build.cache import make_once_checked
 from openssi_build.packages import buildinfo
 from openssi_build.packages.building import BUILD_ID, BUILD_TOOLS, find_unused_id, parse_build_dependencies
+from openssi_build.packages.copyright import check_copyright
 from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
@@ -132,7 +133,7 @@ def build_source_package(
     """Return the source package's files and the .debs of the checkout, sorted, in the cache.
 
     ``generated`` holds the files that are not in git, by path. An unchanged tree is not built again.
-    Raises Error naming the failure and ``log``.
+    Raises Error naming the failure and ``log``, or the fault of debian/copyright.
     """
     surroundings = surroundings or Surroundings()
     root, base = project.sources, make_build_chroot(project)
@@ -146,6 +147,7 @@ def build_source_package(
 def _build(
     root: Path, base: Path, generated: Mapping[str, bytes], surroundings: Surroundings, log: Path, results: Path
 ) -> None:
+    check_copyright(root, [*list_shipped_files(root), *generated])
     version = read_source_version(root)
     top = f"{version.source}-{version.upstream}"
     log.parent.mkdir(parents=True, exist_ok=True)

@@ -2,9 +2,13 @@
 
 import pytest
 
+from openssi.core import run
 from openssi.core.errors import Error
+from openssi_build.packages import source_package
 from openssi_build.packages.copyright import check_copyright
 from openssi_build.packages.source_package import list_shipped_files
+from openssi_build.project import Project
+from openssi_build.settings import Settings
 
 HEADER = "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/\nUpstream-Name: a\n"
 FILES = "\nFiles: *\nCopyright: 2026 A\nLicense: Expat\n"
@@ -77,3 +81,19 @@ def test_many_uncovered_files_are_counted(tmp_path):
 )
 def test_what_the_format_allows_is_accepted(tmp_path, text):
     check(tmp_path, text)
+
+
+def test_a_build_checks_it_before_anything_is_built(tmp_path, monkeypatch):
+    for name, text in (
+        ("debian/changelog", "openssi (1-1)"),
+        ("debian/copyright", HEADER + FILES + EXPAT),
+        ("new", ""),
+    ):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text.replace("Files: *", "Files: debian/*"))
+    run.run(["sh", "-c", "git init --quiet && git add --all"], cwd=tmp_path)
+    monkeypatch.setattr(source_package, "make_build_chroot", lambda _: tmp_path / "no-chroot")
+    with pytest.raises(Error, match=r"debian/copyright: no Files stanza covers made, new \("):
+        source_package.build_source_package(
+            Project(tmp_path, tmp_path / "c", Settings()), {"made": b""}, tmp_path / "log"
+        )
