@@ -364,7 +364,7 @@ def _use_lines(project: Project) -> list[str]:
     lines = [
         f"address     {project.settings.repository.uri or 'none yet: set repository uri in openssi.toml'}",
         "serve it    python3 -m http.server --directory out/repo 8000",
-        "client      README.md, 'On a client'",
+        f"client      {'' if project.sources == project.root else f'{project.sources}/'}README.md, 'On a client'",
     ]
     if signers.signs_with_development_key(project.settings.signing):
         lines.append("warning: signed by the development key of this checkout: see [signing] in openssi.toml")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 _PACKAGE = Path(__file__).resolve().parent
@@ -21,6 +22,15 @@ def has_sources(root: Path) -> bool:
 def find_sources(root: Path) -> Path:
     """Return the tree with debian/, docs/, node/ and the like for the site ``root``: itself, or that of the toolchain."""
     return root if has_sources(root) else SOURCES
+
+
+def read_packed_modes(sources: Path) -> dict[str, str]:
+    """Return 644, 755 or l by the name of each file of the ``sources`` of a wheel or an sdist; nothing for a checkout.
+
+    There, a link is a file that holds its target.
+    """
+    modes = sources / "modes.json"
+    return dict(json.loads(modes.read_bytes())) if modes.is_file() else {}
 
 
 def list_layers(root: Path, directory: str) -> list[Path]:

@@ -35,9 +35,10 @@ class TftpPlan:
 
 
 def template_directory() -> Path:
-    """Return the directory of the boot templates: in the checkout, or as the package installs it."""
-    checkout = Path(__file__).resolve().parents[3] / "netboot"
-    return checkout if checkout.is_dir() else Path("/usr/share/openssi/netboot")
+    """Return the directory of the boot templates: in the toolchain's wheel, in the checkout, or as the package installs it."""
+    module = Path(__file__).resolve()
+    places = (module.with_name("templates"), module.parents[3] / "netboot")
+    return next(filter(Path.is_dir, places), Path("/usr/share/openssi/netboot"))
 
 
 def plan_tftp_tree(

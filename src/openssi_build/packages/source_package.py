@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from openssi_build.packages import buildinfo
 from openssi_build.packages.building import BUILD_ID, BUILD_TOOLS, find_unused_id, parse_build_dependencies
 from openssi_build.packages.copyright import check_copyright
 from openssi_build.project import Project
+from openssi_build.sources import read_packed_modes
 from openssi_build.upstream import chroot
 
 # Part of the key of every cached build: raise it when build_source_package() makes something else of the same tree.
@@ -85,21 +86,25 @@ def list_checkout_files(root: Path, *options: str) -> list[str]:
 
 def list_shipped_files(root: Path) -> list[str]:
     """Return the tracked files below ``root`` that go into the source package, sorted."""
-    names = list_checkout_files(root, "--cached")
+    names = read_packed_modes(root) or list_checkout_files(root, "--cached")
     return sorted(name for name in names if not name.startswith((".", *_NOT_SHIPPED)) and os.path.lexists(root / name))
 
 
-def _describe(path: Path) -> tuple[str, bytes]:
-    """Return the mode that ``path`` gets in the source package (``l`` for a link) and its content."""
-    if path.is_symlink():
-        return "l", os.fsencode(path.readlink())
-    return "755" if path.stat().st_mode & 0o100 else "644", path.read_bytes()
+def _read_shipped_files(root: Path) -> Iterator[tuple[str, str, bytes]]:
+    """Yield name, mode in the source package (``l`` for a link) and content of each of its files."""
+    packed = read_packed_modes(root)
+    for name in list_shipped_files(root):
+        path = root / name
+        if path.is_symlink():
+            yield name, "l", os.fsencode(path.readlink())
+        else:
+            yield name, packed.get(name) or ("755" if path.stat().st_mode & 0o100 else "644"), path.read_bytes()
 
 
 def hash_build_inputs(root: Path, generated: Mapping[str, bytes], base: str, surroundings: Surroundings) -> str:
     """Return the cache key of a build: equal for equal files and an equal chroot."""
     digest = hashlib.sha256(json.dumps([_RECIPE, base, surroundings.__dict__]).encode())
-    entries = [(name, *_describe(root / name)) for name in list_shipped_files(root)]
+    entries = _read_shipped_files(root)
     for name, mode, content in [*entries, *((name, "644", content) for name, content in sorted(generated.items()))]:
         digest.update(f"{name}\0{mode}\0{len(content)}\0".encode())
         digest.update(content)
@@ -108,8 +113,8 @@ def hash_build_inputs(root: Path, generated: Mapping[str, bytes], base: str, sur
 
 def export_tree(root: Path, directory: Path, generated: Mapping[str, bytes], epoch: int) -> None:
     """Write the tree of the source package to ``directory``, which must not exist: modes 755 and 644, times ``epoch``."""
-    for name in list_shipped_files(root):
-        _put(directory / name, *_describe(root / name))
+    for name, mode, content in _read_shipped_files(root):
+        _put(directory / name, mode, content)
     for name, content in generated.items():
         _put(directory / name, "644", content)
     for path in [directory, *directory.rglob("*")]:

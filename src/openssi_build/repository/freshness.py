@@ -78,6 +78,7 @@ def record_published_state(root: Path, name: str, repo: Path, release: str = "")
     text = "# The last published states, written by inv publish: commit this file, so that no checkout takes an older copy for the newest state.\n"
     for _, state in sorted(states.items()):
         text += f'\n[[target]]\nname = "{state.name}"\nsnapshot = {state.snapshot}\ndate = "{state.date}"\ninrelease = "{state.inrelease}"\nrelease = "{state.release}"\n'
+    (root / FILE).parent.mkdir(exist_ok=True)  # a new site has none
     return files.write_if_changed(root / FILE, text)
 
 
