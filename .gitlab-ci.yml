@@ -121,7 +121,7 @@ pull:
   timeout: 30 minutes
   environment: { name: target, action: access }
   script:
-    - $WITHOUT_SECRETS ./inv --version # installs what it needs
+    - $WITHOUT_SECRETS ./inv --install-only pull --from site
     - .ci/release pull site
 
 build:
@@ -165,5 +165,5 @@ publish:
   resource_group: publish # one at a time; the lock on the target holds for all others
   environment: target
   script:
-    - $WITHOUT_SECRETS ./inv --version # installs what it needs
+    - $WITHOUT_SECRETS ./inv --install-only verify-repo --quick publish --to site
     - .ci/release publish site

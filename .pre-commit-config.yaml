@@ -1,7 +1,7 @@
 # The quick part of `./inv lint`, over the files of a commit: pre-commit install
 #
 # Every hook is a program of this checkout or of packaging/build-deps: nothing is downloaded, and a hook and
-# `./inv lint` are always of one version. `./inv lint` makes out/venv.
+# `./inv lint` are always of one version. `./inv lint` installs them.
 repos:
   - repo: local
     hooks:

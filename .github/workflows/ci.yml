@@ -178,8 +178,8 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
-      - name: Install what ./inv needs, without a secret
-        run: ./inv --version
+      - name: Install what the next step needs, without a secret
+        run: ./inv --install-only pull --from site
       - name: Download the published repository
         id: release
         run: .ci/release pull site
@@ -325,8 +325,8 @@ jobs:
         with:
           name: sign
           path: out/job
-      - name: Install what ./inv needs, without a secret
-        run: ./inv --version
+      - name: Install what the next step needs, without a secret
+        run: ./inv --install-only verify-repo --quick publish --to site
       - name: Publish
         run: .ci/release publish site
         env:

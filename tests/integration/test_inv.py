@@ -22,18 +22,16 @@ def said(tree: Path) -> tuple[int, str]:
 def test_a_tree_that_was_moved_gets_a_venv_of_its_new_place(root: Path, tmp_path: Path) -> None:
     tree = tmp_path / "here"
     venv = tree / "out/venv"
-    (tree / "packaging").mkdir(parents=True)
     (venv / "bin").mkdir(parents=True)
     shutil.copy(root / "inv", tree)
-    for name, stamp in (("packaging/build-deps", "stamp.list"), ("requirements.lock", "stamp.lock")):
-        (tree / name).write_text("")
-        (venv / stamp).write_text("")
+    (tree / "requirements.lock").write_text("")
+    (venv / "stamp.lock").write_text("")
     (venv / "pyvenv.cfg").write_text(f"home = /usr/bin\ncommand = /usr/bin/python3 -m venv {venv}\n")
     program = venv / "bin/python"
     program.write_text(f"#!{venv}/bin/python3\n")
     program.chmod(0o755)
     (venv / "bin/python3").symlink_to("/bin/echo")
-    assert said(tree) == (0, f"{program} -m openssi_build.tasks.program --search-root {tree} --list\n")
+    assert said(tree) == (0, f"{program} -m openssi_build.tasks.program --search-root {tree} --install --list\n")
     moved = tree.rename(tmp_path / "there")
     code, text = said(moved)
     # The lock of this tree has no invoke, so that it ends there; but the venv is that of the place.
@@ -43,9 +41,7 @@ def test_a_tree_that_was_moved_gets_a_venv_of_its_new_place(root: Path, tmp_path
 
 
 def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Path) -> None:
-    (tmp_path / "packaging").mkdir()
-    for name in ("packaging/build-deps", "requirements.lock"):
-        (tmp_path / name).write_text("")
+    (tmp_path / "requirements.lock").write_text("")
     shutil.copy(root / "inv", tmp_path)
     log = tmp_path / "log"
     (tmp_path / "out").mkdir()
@@ -59,25 +55,22 @@ def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Pat
     assert (tmp_path / "out/venv/stamp.lock").exists()
 
 
-def test_a_source_of_packages_that_fails_is_reported_and_the_others_are_used(root: Path, tmp_path: Path) -> None:
+def test_python_is_installed_with_its_reason_and_a_failure_is_one_line(root: Path, tmp_path: Path) -> None:
     (tmp_path / "packaging").mkdir()
-    (tmp_path / "packaging/build-deps").write_text("one\n")
     (tmp_path / "requirements.lock").write_text("")
     shutil.copy(root / "inv", tmp_path)
-    # apt exits with 0 after a failed source unless it is asked for another status.
     programs = {
         "dpkg-query": "echo not-installed",
-        "apt-get": 'echo "apt-get $*"\ncase $* in *Error-Mode=any*update) exit 100 ;; *install*) exit 1 ;; esac',
+        "packaging/install-packages": 'echo "apt: $*"; exit 100',
         "sudo": '"$@"',
     }
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
-    code, _, err = run.run_status([tmp_path / "inv"], env={"PATH": f"{tmp_path}:{run.PATH}"})
-    _, _, warning, install, error = err.decode().splitlines()
-    assert code == 1
-    assert warning.startswith("warning: apt-get update failed for a source")
-    assert install == "apt-get -q -y install --no-install-recommends one"
+    code, out, err = run.run_status([tmp_path / "inv"], env={"PATH": f"{tmp_path}:{run.PATH}"})
+    *_, reason, install, error = err.decode().splitlines()
+    assert (code, out) == (1, b"")
+    assert (reason, install) == ("  python3-venv  the toolchain runs in a venv", "apt: python3-venv")
     assert error.startswith("error: apt-get failed")
 
 

@@ -23,6 +23,7 @@ from openssi_build.verify import published_tree, verifier
 
 pytestmark = [pytest.mark.integration, pytest.mark.exhaustive]
 _TIMEOUT_S = 1800
+_NOT_FOR_A_BUILD = r".*-server$|qemu|aptly|reprepro|apt-mirror|debmirror|shellcheck|dnsmasq|tinyproxy|systemd$"
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 
 
@@ -68,12 +69,18 @@ def test_both_commands_of_readme_work_on_a_clean_debian(
         output = run(first, network=True)
         assert "publish: snapshot 1 " in output
         assert not re.search(r"\bderived package \S+ is left out: ", output), output
+        assert re.search(r"^Installing Debian packages for build-repo:\n(  \S+ +\w.*\n)+", output, re.MULTILINE), output
+        installed = machine.output(["dpkg-query", "--show", "--showformat=${Package}\n"]).decode().split()
+        assert [name for name in installed if re.match(_NOT_FOR_A_BUILD, name)] == []
+        tools = {path.name for path in (machine.path / "root/openssi/out/venv/bin").iterdir()}
+        assert ("invoke" in tools, tools & {"ruff", "mypy", "pytest", "moto_server"}) == (True, set())
         archive = machine.path / "root/openssi/out/repo"
         keyring = (archive / "openssi-archive-keyring.gpg").read_bytes()
         assert verifier.check_tree(published_tree.DirectoryTree(archive), "trixie", keyring).faults == []
         # The second time nothing is fetched: it works with no network.
         assert "snapshot 1," in run(first, network=False)
         # The whole of it would call this test again.
+        run("./inv --install-only test --only unit", network=True)
         output = run(f"{second} --only unit", network=False)
         assert re.search(r"\b\d+ passed\b.* in \d", output), output
         assert not re.search(r"^SKIPPED ", output, re.MULTILINE), output

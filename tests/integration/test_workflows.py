@@ -77,9 +77,12 @@ def test_no_secret_reaches_the_package_managers(root: Path) -> None:
     refused = re.findall(r"refuse ([A-Z].*?)[;\n]", (root / ".ci/release").read_text().replace("\\\n", ""))
     command = load(root / GITLAB)["variables"]["WITHOUT_SECRETS"]
     assert set(command.replace("-u", "").split()) == {"env", *" ".join(refused).split()}
-    for job in ("pull", "publish"):  # ./inv installs Debian's and Python's packages when it is first called
+    release = (root / ".ci/release").read_text().replace('"$2"', "site")
+    for job in ("pull", "publish"):  # ./inv installs Debian's and Python's packages when a task is first called
+        calls = re.findall(r"\./inv ([\w -]*\w)", release.partition(f"\n{job}:2)")[2].partition(";;")[0])
+        install = f"./inv --install-only {' '.join(calls)}"
         first, gitlab = (steps(root)[f"{workflow} {job}"][-2] for workflow in (GITHUB, GITLAB))
-        assert (first, gitlab) == ("./inv --version", "$WITHOUT_SECRETS ./inv --version")
+        assert (first, gitlab) == (install, f"$WITHOUT_SECRETS {install}")
         (found,) = job_runs(root, GITHUB, job, {})
         assert [step.get("env", {}) for step in found if step.get("run") == first] == [{}]
 

@@ -3,29 +3,19 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import sys
 from pathlib import Path
 
-import tomlkit
-
 from openssi.core import run
+from openssi_build.new_site import read_default_settings
 from openssi_build.repository import freshness
 from openssi_build.signing.signers import PUBLIC_KEYS
 
 
 def read_shipped_settings(root: Path) -> str:
     """Return openssi.toml of ``root`` without the keys, the targets and the address that whoever publishes it has set."""
-    text = (root / "openssi.toml").read_text()
-    document = tomlkit.parse(re.sub(r"(?m)^(?=(uri|home|keyring) *=)", "# ", text))  # they are shipped as comments
-    document.pop("publish", None)
-    signing = document["signing"]
-    assert isinstance(signing, dict)
-    for key in ("keys", "carry", "retired", "revoked"):
-        if signing.get(key):
-            signing[key] = []
-    return tomlkit.dumps(document)
+    return read_default_settings(root)
 
 
 def copy_package_sources(root: Path, destination: Path) -> None:
@@ -57,5 +47,4 @@ def lend_venv(tree: Path) -> None:
     for name in ("bin", "lib"):
         (venv / name).symlink_to(own / name)
     (venv / "pyvenv.cfg").write_text((own / "pyvenv.cfg").read_text().replace(str(own), str(venv)))
-    for source, name in (("packaging/build-deps", "stamp.list"), ("requirements.lock", "stamp.lock")):
-        shutil.copy(tree / source, venv / name)
+    shutil.copy(tree / "requirements.lock", venv / "stamp.lock")

@@ -9,6 +9,7 @@ import pytest
 from support.checkout import read_shipped_settings
 from support.tools import ROOT
 
+from openssi_build.dev import host_packages, python_tools
 from openssi_build.tasks import decorator
 from openssi_build.tasks.program import InvProgram
 
@@ -25,6 +26,8 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
             'package = "linux-image"\nsuite = "trixie"\narchitecture = "amd64"\n'
         )
     monkeypatch.setattr(decorator, "ROOT", tmp_path)
+    monkeypatch.setattr(host_packages, "find_missing_packages", lambda _: [])  # no task gets as far as its programs
+    monkeypatch.setattr(python_tools, "require_python_tools", lambda *_: None)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.delenv("OPENSSI_SIGNING_KEY", raising=False)
     monkeypatch.setattr("sys.stdin", io.StringIO(""))

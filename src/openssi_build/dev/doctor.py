@@ -8,12 +8,13 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from openssi.core import qemu, run
 from openssi.core.errors import CommandError, Error, redact_passwords
+from openssi_build.dev import host_packages
 from openssi_build.project import Project
 from openssi_build.repository.formats.release import parse_date
 from openssi_build.signing import gpg, signers
@@ -46,17 +47,15 @@ def check_python(version: tuple[int, ...] = tuple(sys.version_info[:3])) -> Find
     return Finding("python", "ok", text)
 
 
-def check_packages(build_deps: Path) -> Finding:
-    """Check that the Debian packages of the list ``build_deps`` are installed."""
-    words = (line.split("#")[0].strip() for line in build_deps.read_text().splitlines())
-    names = [word for word in words if word]
-    states = run.run_status(["dpkg-query", "--show", "--showformat=${Package} ${db:Status-Status}\n", *names])[
-        1
-    ].decode()
-    missing = [name for name in names if f"{name} installed" not in states.splitlines()]
+def check_packages(build_deps: Path, groups: Collection[str] | None = None) -> Finding:
+    """Check that the Debian packages of ``groups`` of the list ``build_deps``, or all, are installed; count the others that are not."""
+    listed = host_packages.read_host_packages(build_deps)
+    missing = host_packages.find_missing_packages(listed)
+    if names := " ".join(package.name for package in missing if groups is None or package.group in groups):
+        return Finding("packages", "problem", f"missing: {names}", f"apt install {names}")
     if missing:
-        return Finding("packages", "problem", f"missing: {' '.join(missing)}", f"apt install {' '.join(missing)}")
-    return Finding("packages", "ok", f"all {len(names)} of packaging/build-deps")
+        return Finding("packages", "ok", f"all that build-repo needs; {len(missing)} of other tasks are not installed")
+    return Finding("packages", "ok", f"all {len(listed)} of packaging/build-deps")
 
 
 # As chroot_session.py does it; some containers allow mounts alone.
@@ -184,7 +183,9 @@ def check_clock(date: str, now: float) -> Finding:
 def examine_machine(project: Project) -> Iterator[Finding]:
     """Yield the finding of each check as soon as the check ends."""
     yield check_python()
-    yield check_packages(project.root / "packaging/build-deps")
+    yield check_packages(
+        host_packages.BUILD_DEPS, host_packages.narrow_groups(host_packages.BUILD_GROUPS, project.sources)
+    )
     yield check_namespaces()
     project.out.mkdir(exist_ok=True)
     yield check_disk_space("out", project.out)
@@ -192,7 +193,10 @@ def examine_machine(project: Project) -> Iterator[Finding]:
     yield check_signing_key(project)
     yield from check_mirror(project)
     yield check_memory()
-    yield check_kvm()
+    if run.find_program(project.platform.qemu):
+        yield check_kvm()
+    else:
+        yield Finding("kvm", "ok", "not tried: qemu is not installed, and no build needs it")
 
 
 def report_findings(findings: Iterator[Finding], say: Callable[[str], None], *, as_json: bool = False) -> None:

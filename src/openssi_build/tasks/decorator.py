@@ -1,37 +1,41 @@
-"""The decorator of a task: it opens the project and turns an Error into one line."""
+"""The decorator of a task: it checks the machine, opens the project and turns an Error into one line."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import wraps
 from inspect import Parameter, signature
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import Any, cast, get_type_hints
 
 from invoke import tasks
 from invoke.context import Context
+from invoke.exceptions import ParseError
 from invoke.parser.argument import Argument
 
+from openssi.core import run
 from openssi.core.errors import Error, file_error
 from openssi_build.project import open_project
+from openssi_build.sources import SOURCES, has_sources
+from openssi_build.tasks.task_needs import provide_for_tasks
 
 DRY_RUN_HELP = "print the changes, and make none"
-ROOT = Path(__file__).resolve().parents[3]
-
-
+ROOT = SOURCES  # the site, unless the configuration of invoke names another one by SITE_KEY
+SITE_KEY = "openssi_site"
 _OF_INV = ("h", "v")  # short flags of `inv` itself, which count after a task's name, too
 
 
 class NumberFlag(Argument):
-    """A flag whose value is a number; another value raises Error naming the flag, where invoke would end with a traceback."""
+    """A flag whose value is a number; another value raises ParseError naming the flag, where invoke would end with a traceback."""
 
     def set_value(self, value: Any, cast: bool = True) -> None:
         """Set the value to the number that ``value`` is."""
         try:
             super().set_value(value, cast)
         except ValueError:
-            raise Error(f"--{self.name} {value}: expected a number") from None
+            raise ParseError(f"--{self.name} {value}: expected a number") from None
 
 
 class WordTask(tasks.Task):  # type: ignore[type-arg]
@@ -65,6 +69,34 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
         return arguments
 
 
+def find_site(configuration: Mapping[str, Any]) -> Path:
+    """Return the site that the configuration of a collection names; raises Error if it has no openssi.toml."""
+    root = Path(configuration.get(SITE_KEY, ROOT))
+    if not (root / "openssi.toml").exists():
+        hint = "git restore openssi.toml" if has_sources(root) else "openssi-build init makes this directory a site"
+        raise Error(f"{root}/openssi.toml: no such file", hint=hint)
+    return root
+
+
+@contextmanager
+def errors_as_one_line() -> Iterator[None]:
+    """End the program after an Error with its line on stderr and status 1; after Ctrl-C, SIGTERM or SIGHUP with 130."""
+    try:
+        with run.interrupted_by_signals():  # keys in memory and started programs must not outlive us
+            yield
+    except Error as problem:
+        print(f"error: {problem}", file=sys.stderr)
+        sys.exit(1)
+    except OSError as problem:
+        if problem.filename is None:
+            raise
+        print(f"error: {file_error(problem)}", file=sys.stderr)
+        sys.exit(1)
+    except KeyboardInterrupt:
+        print("interrupted", file=sys.stderr)
+        sys.exit(130)
+
+
 def _required_parameters(body: Callable[..., None]) -> list[str]:
     """Return the parameters without a default, but for the first, the Project."""
     return [name for name, parameter in signature(body).parameters.items() if parameter.default is Parameter.empty][1:]
@@ -88,23 +120,22 @@ def task(
         paths = [parameter for parameter, kind in get_type_hints(body).items() if kind == Path | None]
 
         @wraps(body)
-        def guarded(_: Context, **flags: Any) -> None:
+        def guarded(context: Context, **flags: Any) -> None:
+            if context.config.run.dry:  # plain invoke has that flag, for commands of its own runner
+                print(f"error: {name}: --dry would change everything; some tasks have --dry-run", file=sys.stderr)
+                sys.exit(2)
             for parameter, flag in required.items():
                 if flags[parameter] is None:
                     print(f"error: inv {name}: expected --{flag}: {texts[parameter]}", file=sys.stderr)
                     sys.exit(2)
             for parameter in paths:
                 flags[parameter] = Path(flags[parameter]) if flags[parameter] else None
-            try:
-                body(open_project(ROOT), **flags)
-            except Error as problem:
-                print(f"error: {problem}", file=sys.stderr)
-                sys.exit(1)
-            except OSError as problem:
-                if problem.filename is None:
-                    raise
-                print(f"error: {file_error(problem)}", file=sys.stderr)
-                sys.exit(1)
+            run.show_commands(verbose=False)
+            with errors_as_one_line():
+                root = find_site(cast("Mapping[str, Any]", context.config))
+                project = open_project(root)
+                provide_for_tasks(root, [(name, flags)])
+                body(project, **flags)
 
         new_task: Any = tasks.task(guarded, klass=WordTask, help=dict(texts), iterable=[word] if several else [])
         new_task.word, new_task.several = word, several

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from invoke.exceptions import ParseError
 from invoke.parser.argument import Argument
@@ -14,9 +15,9 @@ from invoke.tasks import Task
 
 import openssi
 from openssi.core import run
-from openssi.core.errors import Error
 from openssi_build import keep
-from openssi_build.tasks.decorator import WordTask
+from openssi_build.tasks.decorator import WordTask, errors_as_one_line, find_site
+from openssi_build.tasks.task_needs import provide_for_tasks
 from openssi_build.upstream import apt
 
 # invoke shows a flag as its own Python object.
@@ -25,23 +26,37 @@ _FLAG = re.compile(r"Flag <Argument: (\S+)[^>]*>")
 _OF_RUNNER = {"command-timeout", "config", "dry", "echo", "hide", "prompt-for-sudo-password", "pty", "warn-only"}
 
 
+@dataclass(frozen=True)
+class Switch:
+    """A flag for all tasks: ``obey`` puts it into effect."""
+
+    flags: tuple[str, ...]
+    help: str
+    obey: Callable[[], None]
+
+
+SWITCHES = (
+    Switch(("--verbose", "-v"), "Print each command that is run.", run.show_commands),
+    Switch(("--keep",), "Leave the chroot or machines of a failed step.", keep.keep_failures),
+    Switch(("--offline",), "Use Debian's package lists of the cache, however old they are.", apt.stay_offline),
+)
+_INSTALLING = (
+    (("--install",), "Install the Debian packages that the tasks need, as ./inv always does."),
+    (("--install-only",), "Install what the tasks need, and run none of them."),
+)
+
+
 class InvProgram(Program):
     """invoke's command line; usage errors are one line on stderr and exit status 2."""
 
     def core_args(self) -> list[Argument]:
         """Return invoke's flags without those of its runner, and ours; they are accepted before or after the task's name."""
         own = [argument for argument in super().core_args() if argument.name not in _OF_RUNNER]
-        verbose = Argument(names=("verbose", "v"), kind=bool, default=False, help="Print each command that is run.")
-        keep_flag = Argument(
-            names=("keep",), kind=bool, default=False, help="Leave the chroot or machines of a failed step."
-        )
-        offline = Argument(
-            names=("offline",),
-            kind=bool,
-            default=False,
-            help="Use Debian's package lists of the cache, however old they are.",
-        )
-        return [*own, verbose, keep_flag, offline]
+        ours = [*((switch.flags, switch.help) for switch in SWITCHES), *_INSTALLING]
+        return own + [
+            Argument(names=[flag.lstrip("-") for flag in flags], kind=bool, default=False, help=text)
+            for flags, text in ours
+        ]
 
     def update_config(self, merge: bool = True) -> None:
         """Finish the configuration; there is none of the runner."""
@@ -54,24 +69,30 @@ class InvProgram(Program):
         self.core.unparsed = with_flags(self.core.unparsed, tasks)
         try:
             super().parse_tasks()
-        except (ParseError, Error) as problem:
+        except ParseError as problem:
             text = _FLAG.sub(r"--\1", str(problem)).rstrip("!")
-            print(f"error: {text}; inv --help TASK shows the flags of a task, inv --list the tasks", file=sys.stderr)
+            hint = f"{self.binary} --help TASK shows the flags of a task, {self.binary} --list the tasks"
+            print(f"error: {text}; {hint}", file=sys.stderr)
             sys.exit(2)
 
     def execute(self) -> None:
-        """Carry out the tasks; after Ctrl-C, SIGTERM or SIGHUP the exit status is 130."""
-        run.show_commands(verbose=bool(self.args["verbose"].value))
-        if self.args["keep"].value:
-            keep.keep_failures()
-        if self.args["offline"].value:
-            apt.stay_offline()
-        try:
-            with run.interrupted_by_signals():  # keys in memory and started programs must not outlive us
+        """Provide for all tasks, then carry them out; after Ctrl-C, SIGTERM or SIGHUP the exit status is 130."""
+        run.show_commands(verbose=False)
+        for switch in SWITCHES:
+            if self.args[switch.flags[0].lstrip("-")].value:
+                switch.obey()
+        only = self.args["install-only"].value
+        with errors_as_one_line():
+            self._provide(install=only or self.args["install"].value)
+            if not only:
                 super().execute()
-        except KeyboardInterrupt:
-            print("interrupted", file=sys.stderr)
-            sys.exit(130)
+
+    def _provide(self, *, install: bool) -> None:
+        """Look after what all our tasks of the command line need before the first one starts: sudo asks once, at the start."""
+        ours = [call for call in self.tasks if isinstance(self.collection[call.name], WordTask)]
+        if ours:
+            root = find_site(self.collection.configuration(ours[0].name))
+            provide_for_tasks(root, [(str(call.name), call.as_kwargs) for call in ours], install=install)
 
 
 def with_flags(argv: Sequence[str], tasks: Mapping[str, Task]) -> list[str]:  # type: ignore[type-arg]

@@ -89,6 +89,12 @@ def find_target_settings(
     )
 
 
+def is_ssh_target(configured: Sequence[settings.PublishSettings], name: str, root: Path) -> bool:
+    """Return True if ``name``, that of a [[publish]] table or an address, is reached over ssh."""
+    table = find_table(configured, name, root)
+    return _split_address(table.to if table else name, root)[0] == "ssh"
+
+
 def open_target(table: settings.PublishSettings, root: Path) -> Target:
     """Return the target of a [[publish]] table, which a ``with`` block connects; relative paths are below ``root``."""
     if not table.to.isprintable():

@@ -24,6 +24,10 @@ def test_missing_packages_are_named_with_the_command_that_installs_them(tmp_path
         "problem  packages    missing: no-such-package-a no-such-package-b "
         "(apt install no-such-package-a no-such-package-b)"
     )
+    (tmp_path / "list").write_text("dpkg gpg\nno-such-package-a lab\n")
+    assert doctor.check_packages(tmp_path / "list", ["gpg"]).line() == (
+        "ok       packages    all that build-repo needs; 1 of other tasks are not installed"
+    )
     (tmp_path / "list").write_text("dpkg\n")
     assert doctor.check_packages(tmp_path / "list").state == "ok"
 
