@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -72,7 +73,7 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
 def find_site(configuration: Mapping[str, Any]) -> Path:
     """Return the site that the configuration of a collection names; raises Error if it has no openssi.toml."""
     root = Path(configuration.get(SITE_KEY, ROOT))
-    if not (root / "openssi.toml").exists():
+    if not os.path.lexists(root / "openssi.toml"):
         hint = "git restore openssi.toml" if has_sources(root) else "openssi-build init makes this directory a site"
         raise Error(f"{root}/openssi.toml: no such file", hint=hint)
     return root

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from invoke.context import Context
@@ -29,7 +30,7 @@ class SiteProgram(InvProgram):
     def load_collection(self) -> None:
         """Load the tasks of the nearest directory, from here upwards, that has openssi.toml."""
         start = Path(self.args["search-root"].value or ".").resolve()
-        site = next((place for place in (start, *start.parents) if (place / "openssi.toml").exists()), None)
+        site = next((place for place in (start, *start.parents) if os.path.lexists(place / "openssi.toml")), None)
         if site and (site / "tasks.py").is_file():
             self.args["search-root"].value = str(site)
             super().load_collection()
