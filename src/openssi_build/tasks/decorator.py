@@ -45,6 +45,14 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
     word = ""
     several = False  # all words up to the next flag
 
+    def check_flags(self, flags: Mapping[str, Any]) -> None:
+        """End the program with one line and status 2 if ``flags`` lack one that is required."""
+        for parameter in _required_parameters(self.body):
+            if flags[parameter] is None:
+                name, flag = (word.strip("_").replace("_", "-") for word in (self.name, parameter))
+                print(f"error: inv {name}: expected --{flag}: {self.help[parameter]}", file=sys.stderr)
+                sys.exit(2)
+
     def get_arguments(self, ignore_unknown_help: bool | None = None) -> list[Argument]:
         """Return the flags; none is positional, since invoke knows only positional words that are required."""
         help_texts = dict(self.help)
@@ -117,7 +125,6 @@ def task(
 
     def decorate(body: Callable[..., None]) -> Any:
         name = body.__name__.replace("_", "-")
-        required = {parameter: parameter.strip("_").replace("_", "-") for parameter in _required_parameters(body)}
         paths = [parameter for parameter, kind in get_type_hints(body).items() if kind == Path | None]
 
         @wraps(body)
@@ -125,10 +132,7 @@ def task(
             if context.config.run.dry:  # plain invoke has that flag, for commands of its own runner
                 print(f"error: {name}: --dry would change everything; some tasks have --dry-run", file=sys.stderr)
                 sys.exit(2)
-            for parameter, flag in required.items():
-                if flags[parameter] is None:
-                    print(f"error: inv {name}: expected --{flag}: {texts[parameter]}", file=sys.stderr)
-                    sys.exit(2)
+            new_task.check_flags(flags)
             for parameter in paths:
                 flags[parameter] = Path(flags[parameter]) if flags[parameter] else None
             run.show_commands(verbose=False)

@@ -90,6 +90,8 @@ class InvProgram(Program):
     def _provide(self, *, install: bool) -> None:
         """Look after what all our tasks of the command line need before the first one starts: sudo asks once, at the start."""
         ours = [call for call in self.tasks if isinstance(self.collection[call.name], WordTask)]
+        for call in ours:
+            self.collection[call.name].check_flags(call.as_kwargs)
         if ours:
             root = find_site(self.collection.configuration(ours[0].name))
             provide_for_tasks(root, [(str(call.name), call.as_kwargs) for call in ours], install=install)

@@ -100,7 +100,9 @@ def test_it_is_installed_at_once_with_the_reasons(
     assert installed == [["no-such-a", "no-such-bb"]]
 
 
-@pytest.mark.parametrize("line", ["--list", "--help docs", "docs --help", "docs --strikt", "--install-only snapshots"])
+@pytest.mark.parametrize(
+    "line", ["--list", "--help docs", "docs --help", "docs --strikt", "docs pull", "--install-only snapshots"]
+)
 def test_help_and_usage_errors_install_nothing(line: str, installed: list[list[str]]) -> None:
     assert run_inv(f"--install {line}") in (0, 2)
     assert installed == []
