@@ -151,8 +151,8 @@ class Machine:
         self._listen()
         return self._heard.decode("utf-8", "replace")
 
-    def start(self) -> None:
-        """Start qemu; raises Error with its output if it does not start."""
+    def start(self, once: Sequence[str] = ()) -> None:
+        """Start qemu, with the options ``once`` for this start alone; raises Error with its output if it does not start."""
         self.directory.mkdir(parents=True, exist_ok=True)
         if not self._started:
             self.log.write_bytes(b"")
@@ -162,19 +162,19 @@ class Machine:
         self._seen = 0
         self._follow_log()
         if self._lasting:
-            self._start_lasting()
+            self._start_lasting(once)
             return
         # A socket's path is limited to 107 bytes; descriptors are not.
         self._monitor, theirs = socket.socketpair()
         reading, writing = os.pipe()
         self._input = os.fdopen(writing, "wb", buffering=0)
         with theirs:
-            self._start_qemu(run.ENDING, reading, f"fd={theirs.fileno()}", [theirs.fileno()])
+            self._start_qemu([*run.ENDING, *self._argv, *once], reading, f"fd={theirs.fileno()}", [theirs.fileno()])
 
-    def _start_qemu(self, before: Sequence[str], stdin: int, monitor: str, fds: Sequence[int] = ()) -> None:
-        """Start qemu behind the words ``before``, and close ``stdin``; ``monitor`` has the options of that socket."""
+    def _start_qemu(self, command: run.Argv, stdin: int, monitor: str, fds: Sequence[int] = ()) -> None:
+        """Start ``command`` with a console and a monitor, and close ``stdin``; ``monitor`` has the options of that socket."""
         argv = [
-            *before, *self._argv,
+            *command,
             "-chardev", "stdio,id=console", "-serial", "chardev:console",
             "-chardev", f"socket,id=monitor,{monitor}", "-mon", "chardev=monitor,mode=control",
         ]  # fmt: skip
@@ -191,7 +191,7 @@ class Machine:
         """The socket of a lasting machine's monitor (QMP)."""
         return self.directory / f"{self.name}.monitor"
 
-    def _start_lasting(self) -> None:
+    def _start_lasting(self, once: Sequence[str]) -> None:
         path = self.monitor_socket
         if len(os.fsencode(path)) > _SOCKET_PATH:
             raise Error(f"{path}: over {_SOCKET_PATH} bytes, too long for a socket", hint="use a shorter directory")
@@ -199,7 +199,9 @@ class Machine:
         self.console_input.unlink(missing_ok=True)
         os.mkfifo(self.console_input, 0o600)
         # for writing too, so that the input does not end when one who typed leaves
-        self._start_qemu([], os.open(self.console_input, os.O_RDWR), f"path={path},server=on,wait=off")
+        self._start_qemu(
+            [*self._argv, *once], os.open(self.console_input, os.O_RDWR), f"path={path},server=on,wait=off"
+        )
         end = time.monotonic() + _START_S
         while not _is_listening(path):
             if not self.running or time.monotonic() > end:
