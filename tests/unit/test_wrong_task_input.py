@@ -94,7 +94,7 @@ def error_of(words: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int,
         ("lab --boot disk", "--boot disk: expected one of pxe, uefi, etherboot, mixed"),
         ("lab --record {top}/no/file.md", "--record {top}/no/file.md: no such directory"),
         ("lab-console 7", "node 7: no such machine (inv lab starts a trial cluster)"),
-        ("lab-power", "node 0: no such machine"),
+        ("lab-power", "expected the number of a machine (inv lab starts a trial cluster)"),
         (
             "rebuild --from nosuch",
             "nosuch: no [[publish]] target of that name in openssi.toml (there are: none) and no address",

@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 
 from openssi.core import run
-from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build import build
 from openssi_build.bench.boot_stages import compare_boots, time_boot
 from openssi_build.bench.measure import print_rows
@@ -31,7 +30,7 @@ def bench_failover_join(project: Project, *, times: int = 3) -> bool:
         Lab(Path(name, "without"), repo, nice=-10) as plain_lab,
     ):
         project.say(f"installing a cluster, 20 to 60 minutes: see {name}/*/node1.log")
-        steps = guide.read_guide(project.root, repo, plain_lab.url, machines.CARD, machines.NETWORK)
+        steps = guide.read_guide(project.sources, repo, plain_lab.url, machines.CARD, machines.NETWORK)
         cluster, plain = InstalledMembers(lab, steps), InstalledMembers(plain_lab, steps)
         make_disks(plain_lab.directory, disk)
         _install_cluster(plain)
@@ -53,7 +52,6 @@ def bench_failover_join(project: Project, *, times: int = 3) -> bool:
 def _install_cluster(cluster: InstalledMembers) -> None:
     """Install a cluster that is ready for root failover, and switch it off."""
     cluster.install_first_node()
-    cluster.ok(f"ssi-kernel set --arguments '{machines.TCG_ARGUMENTS.removeprefix(GUEST_ARGUMENTS).strip()}'")
     cluster.prepare_pair()
     cluster.ok(f"ssi-addnode --yes --node-number {_NODE} --mac {machines.machine_mac(_NODE)}")
     cluster.shut_down("ssi-shutdown -h -t 1500", on=1)

@@ -144,7 +144,7 @@ def make_disk(project: Project, *, log_to: Path, packages: Collection[str] = ("o
         raise Error(
             f"{project.platform.name}: the first machine of a trial cluster starts by BIOS, which it does not have"
         )
-    offers = list_debian_depends(project.root, packages)
+    offers = list_debian_depends(project.sources, packages)
     machine = DiskDescription(project.suite, project.platform, project.mirror, tuple(offers))
     return make_once(project.cache / "lab" / machine.key / "disk.img", lambda image: _build(machine, image, log_to))
 

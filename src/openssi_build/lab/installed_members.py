@@ -15,6 +15,7 @@ from openssi_build.lab.walk import BOOT_S, PROMPT, Walk
 
 NUMBERS = (1, 2, 3)
 PAIR = (1, 2)  # members without a witness
+OUTSIDE = 9  # the number of a machine that is no node
 
 
 def make_disks(directory: Path, debian: Path) -> None:
@@ -105,6 +106,10 @@ class InstalledMembers(Walk):
     def prepare_pair(self) -> None:
         """Add node 2; it and the first one are to serve the root, and get a boot device each."""
         self.add_machine(2)
+        self.allow_pair()
+
+    def allow_pair(self) -> None:
+        """Allow nodes 1 and 2 to serve the root, and give each a boot device."""
         self.ok("ssi-create --yes --root-failover yes")
         self.give_boot_device(1, "")
         self.give_boot_device(2, "--failover")
@@ -112,7 +117,7 @@ class InstalledMembers(Walk):
     def shut_down(self, line: str, on: int) -> None:
         """Type ``line``, which takes the whole cluster down; each machine must end by itself, not by its watchdog."""
         self.lab.machines[on].send(f"{line}\n")
-        for machine in self.lab.machines.values():
+        for machine in (machine for number, machine in self.lab.machines.items() if number != OUTSIDE):
             machine.wait_end(BOOT_S)
             assert re.search(r"reboot: (Power down|Restarting system)", machine.text), machine.log
 

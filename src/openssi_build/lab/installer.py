@@ -73,7 +73,7 @@ def render_preseed(project: Project) -> str:
     mirror = urlsplit(_for_guest(project.mirror.archive))
     proxies = re.findall(rf'(?mi)^Acquire::{mirror.scheme}::Proxy "(http.+)";', host_apt.read_acquire_options())
     proxy = next(iter(proxies), os.environ.get(f"{mirror.scheme}_proxy", ""))
-    template = open_templates(project.root / "packaging/templates").get_template("preseed.cfg.j2")
+    template = open_templates(project.sources / "packaging/templates").get_template("preseed.cfg.j2")
     return template.render(
         suite=project.suite,
         mirror=mirror,
@@ -90,7 +90,7 @@ def _for_guest(uri: str) -> str:
             f"--installer: {uri}: expected http:// or https:// without a password",
             hint="choose another mirror in openssi.toml or another proxy of apt, or leave --installer out",
         )
-    return re.sub(r"//(localhost|127\.0\.0\.1)(?=[:/]|$)", f"//{machines.HOST}", uri, count=1)
+    return machines.guest_address(uri)
 
 
 def installer_command(project: Project, kernel: Path, initrd: Path, disk: Path) -> list[str]:

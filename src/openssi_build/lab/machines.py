@@ -24,16 +24,32 @@ from openssi_build.lab.processes import LabState, RunningMachine
 NETWORK = "10.10.0"
 CARD = "enp0s17"  # the first node's on the interconnect, by its place: see first_node_command()
 FLOPPY = "netboot-*/current/images/etherboot.dsk"  # below the component's directory of the repository
+_SERVER_LOG = "repository.log"
 _READY_S = 120  # for a helper to be ready, on a loaded machine too
 # For the kernel of an emulated machine. tcg translates a program again wherever it is loaded, and each branch that a mitigation
-# hides: without both, a program starts in half the time.
-TCG_ARGUMENTS = f"{GUEST_ARGUMENTS} norandmaps mitigations=off"
+# hides: without both, a program starts in half the time. For clearcpuid see _node_qemu().
+TCG_ARGUMENTS = f"{GUEST_ARGUMENTS} norandmaps mitigations=off clearcpuid=cx16"
 HOST = "10.0.2.2"  # how a guest reaches this machine's loopback through qemu's user network
 
 
 def machine_mac(number: int) -> str:
     """Return the hardware address of machine ``number`` on the interconnect."""
     return f"52:54:00:0a:0a:{number:02x}"
+
+
+def guest_address(text: str) -> str:
+    """Return ``text`` with its URLs on this machine's loopback as a guest reaches them."""
+    return re.sub(r"(//(?:[^/\s@]*@)?)(?:localhost|127\.0\.0\.1)(?![\w.-])", rf"\g<1>{HOST}", text)
+
+
+def _node_qemu(number: int, memory_mib: int, platform: Architecture | None, machine: str = "") -> list[str]:
+    """Return the start of the command of a machine that people work on: programs such as Open MPI need cx16.
+
+    Its kernel must not use that (see tcg_processor), and so needs TCG_ARGUMENTS.
+    """
+    platform = platform or host_architecture()
+    complete = platform._replace(tcg_processor=platform.tcg_processor.replace(",-cx16", ""))
+    return qemu_command(f"node{number}", memory_mib=memory_mib, machine=machine, platform=complete)
 
 
 def overlay_command(base: Path, disk: Path) -> list[str | Path]:
@@ -61,7 +77,7 @@ def first_node_command(
 ) -> list[str]:
     """Return the qemu command of the first node: its disk, one card to the outside, one on the interconnect."""
     return [
-        *qemu_command("node1", memory_mib=memory_mib, platform=platform),
+        *_node_qemu(1, memory_mib, platform),
         "-no-reboot",
         *first_node_devices(disk, "qcow2"),
         "-netdev", f"vde,id=inside,sock={switch}",
@@ -75,7 +91,7 @@ def floppy_command(
 ) -> list[str]:
     """Return the qemu command of an empty machine whose card cannot boot: it starts from a floppy (the old PC has a drive)."""
     return [
-        *qemu_command(f"node{number}", memory_mib=768, machine="pc", platform=platform),
+        *_node_qemu(number, 768, platform, "pc"),
         "-no-reboot",
         "-drive", f"if=floppy,format=raw,readonly=on,file={floppy}",
         "-boot", "a",
@@ -89,7 +105,7 @@ def node_command(
 ) -> list[str]:
     """Return the qemu command of an empty machine that boots from the interconnect."""
     return [
-        *qemu_command(f"node{number}", memory_mib=memory_mib, platform=platform),
+        *_node_qemu(number, memory_mib, platform),
         "-no-reboot",
         "-netdev", f"vde,id=inside,sock={switch}",
         "-device", f"virtio-net-pci,id=card,netdev=inside,addr=0x11,mac={machine_mac(number)},bootindex=1",
@@ -160,6 +176,25 @@ class Lab:
         processes.kill_processes(self._switch_pids(), self.directory)
         processes.end_machines(self.directory)
 
+    def reset(self) -> None:
+        """Cut the power of the machines, and remove their disks and logs; the switch and the server go on."""
+        for machine in self.machines.values():
+            machine.kill()
+        self.machines.clear()
+        self._commands.clear()
+        self._remember()
+        for path in self.list_files():
+            path.unlink()
+
+    def list_files(self) -> list[Path]:
+        """Return what the machines have left in the directory, sorted: disks, consoles' logs and the like."""
+        own = (processes.STATE, self._switch_pid.name, _SERVER_LOG)
+        return sorted(path for path in self.directory.iterdir() if path.is_file() and path.name not in own)
+
+    def list_running(self) -> dict[int, list[str]]:
+        """Return the qemu commands of the machines that run, by number."""
+        return {number: self._commands[number] for number in sorted(self.machines) if self.machines[number].running}
+
     def _remember(self) -> None:
         machines = {n: RunningMachine(machine.pid, self._commands[n]) for n, machine in self.machines.items()}
         helpers = {"switch": self._switch_pids()[0], "repository": self._server.pid if self._server else 0}
@@ -195,7 +230,7 @@ class Lab:
         files.replace_symlink(self.repo.absolute(), self.directory / "repository")
         argv: list[str | Path] = [sys.executable, "-u", "-m", "http.server", "--bind", "127.0.0.1"]
         argv += ["--directory", self.directory / "repository", "0"]  # any free port; it prints which
-        log = self.directory / "repository.log"
+        log = self.directory / _SERVER_LOG
         self._server = run.start_program([*self._ending, *argv], log_to=log)
         _until(lambda: _served_port(log) > 0, "http.server", log)
         self.port = _served_port(log)
@@ -221,8 +256,8 @@ class Lab:
         extra = uefi_words(variables, platform=self.platform) if way == "uefi" else ()
         return node_command(number, self.switch, extra=extra, platform=self.platform)
 
-    def _switch_on(self, machine: Machine) -> Machine:
-        machine.start()
+    def _switch_on(self, machine: Machine, once: Sequence[str] = ()) -> Machine:
+        machine.start(once)
         # Each call of NFS waits for the switch twice.
         for pid in (machine.pid, *self._switch_pids()):
             processes.set_share(pid, self.nice)
@@ -239,14 +274,17 @@ class Lab:
         machine.detach()
         return self._switch_on(machine)
 
-    def start(self, number: int, argv: Sequence[str]) -> Machine:
-        """Start machine ``number`` with the qemu command ``argv``; the log of an earlier one with that number is kept."""
+    def start(self, number: int, argv: Sequence[str], once: Sequence[str] = ()) -> Machine:
+        """Start machine ``number`` with the qemu command ``argv``, this time with the options ``once``.
+
+        The log of an earlier one with that number is kept.
+        """
         log = self.directory / f"node{number}.log"
         if log.exists():
             log.rename(log.with_suffix(f".{len(list(self.directory.glob(f'node{number}.*.log')))}.log"))
         machine = Machine(f"node{number}", [*self._ending, *argv], self.directory, lasting=True)
         self.machines[number], self._commands[number] = machine, list(argv)
-        return self._switch_on(machine)
+        return self._switch_on(machine, once)
 
 
 def _served_port(log: Path) -> int:

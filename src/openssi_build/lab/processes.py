@@ -14,7 +14,7 @@ from pathlib import Path
 from openssi.core import files
 from openssi.core.errors import Error
 
-_STATE = "lab.json"
+STATE = "lab.json"
 _GRACE_S = 5
 
 
@@ -36,12 +36,12 @@ class LabState:
 
 def write_state(directory: Path, state: LabState) -> None:
     """Save the process numbers of the cluster in ``directory``."""
-    files.write_file(directory / _STATE, json.dumps(asdict(state)))
+    files.write_file(directory / STATE, json.dumps(asdict(state)))
 
 
 def read_state(directory: Path) -> LabState:
     """Return the process numbers of the cluster in ``directory``, empty if there is none; raises Error if they are damaged."""
-    path = directory / _STATE
+    path = directory / STATE
     try:
         document = json.loads(path.read_text())
         machines = {int(number): RunningMachine(**machine) for number, machine in document["machines"].items()}
@@ -89,5 +89,5 @@ def end_machines(directory: Path) -> list[int]:
     state = read_state(directory)
     running = list_running_machines(directory)
     kill_processes([*(machine.pid for machine in state.machines.values()), *state.helpers.values()], directory)
-    (directory / _STATE).unlink(missing_ok=True)
+    (directory / STATE).unlink(missing_ok=True)
     return running

@@ -136,8 +136,8 @@ def make_root(
     for node in nodes:
         (top / f"cluster/node{node.number}").mkdir()
     shutil.copy(assembly.find_busybox(debian), top / "bin/busybox")
-    shutil.copy(project.root / "failover/system/usr/lib/openssi/in-layer", top)
-    shutil.copy(project.root / "node/usr/lib/tmpfiles.d/openssi.conf", top / "tmpfiles.conf")
+    shutil.copy(project.sources / "failover/system/usr/lib/openssi/in-layer", top)
+    shutil.copy(project.sources / "node/usr/lib/tmpfiles.d/openssi.conf", top / "tmpfiles.conf")
     for name in run.output([top / "bin/busybox", "--list"]).decode().split():
         if name != "busybox":
             (top / "bin" / name).symlink_to("busybox")
@@ -229,7 +229,7 @@ def make_members(
     ``boards`` is the list of management boards; the machines reach them on the host.
     """
     kernel = qualified_kernels.fetch_kernel(project)
-    module_lines = (project.root / "failover/modules").read_text().splitlines()
+    module_lines = (project.sources / "failover/modules").read_text().splitlines()
     drivers = [
         *(line for line in module_lines if line and not line.startswith("#")),
         "virtio_net",
@@ -241,13 +241,13 @@ def make_members(
     top = lab.directory / "root"
     files.write_file(top / power_control.BOARDS, boards, mode=0o600)
     cluster = configuration.load_cluster(top)
-    texts = failover_settings.engine_files(cluster, settings, project.root / "failover/templates")
+    texts = failover_settings.engine_files(cluster, settings, project.sources / "failover/templates")
     outside = bool(boards or settings.witness_host)
     if outside:
         texts["lib/openssi/hooks/before-root/card"] = _CARD
     layer, key, image = (lab.directory / name for name in ("layer.img", "key.img", "initrd.img"))
     programs = failover.list_programs(top, settings)
-    layer.write_bytes(failover_layer.pack_layer(debian, texts, project.root / "failover", programs))
+    layer.write_bytes(failover_layer.pack_layer(debian, texts, project.sources / "failover", programs))
     key.write_bytes(failover.pack_secrets(top))
     inputs = inputs._replace(overlays=(layer, key))
     image.write_bytes(assembly.pack_initrd(inputs, assembly.plan_initrd(inputs)))

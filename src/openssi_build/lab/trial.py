@@ -1,10 +1,12 @@
-"""`inv lab`: a trial cluster from nothing by the steps of the install guide, left running."""
+"""`inv lab`: a trial cluster, installed by the steps of the guide or resumed, and left running."""
 
 from __future__ import annotations
 
+import os
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from itertools import cycle, islice
 from pathlib import Path
@@ -19,9 +21,10 @@ from openssi.core.qemu import find_accelerator
 from openssi_build import build
 from openssi_build.console import make_console
 from openssi_build.dev import doctor
-from openssi_build.lab import disk_contents, disk_image, guide, installer, processes, watch
+from openssi_build.lab import disk_contents, disk_image, guest_apt, guide, installer, processes, ssh_access, watch
 from openssi_build.lab.machines import CARD, NETWORK, Lab
-from openssi_build.lab.walk import Walk
+from openssi_build.lab.saved_clusters import ClusterRecipe, SavedClusters, describe_code, describe_installation
+from openssi_build.lab.walk import BOOT_S, PROMPT, Walk
 from openssi_build.project import Project
 
 WAYS = ("pxe", "uefi", "etherboot")
@@ -43,6 +46,12 @@ _LOOK = (
     "onnode {last} hostname",
     "ssi-status",
 )
+_HOW_TO_GO_ON = """\
+It is running:
+  ssh -F {config} node1
+  inv lab-console 1    the first node's console
+  inv lab-status       all machines
+  inv lab-stop         ends it, and discards your changes"""
 
 
 @dataclass(frozen=True)
@@ -55,30 +64,29 @@ class LabStep:
 
 
 def start_trial(
-    project: Project, *, nodes: int = 3, boot: str = "pxe", record: Path | None = None, by_installer: bool = False
+    project: Project,
+    *,
+    nodes: int = 3,
+    boot: str = "pxe",
+    record: Path | None = None,
+    by_installer: bool = False,
+    fresh: bool = False,
 ) -> None:
-    """Make a cluster of ``nodes`` machines below ``out/lab`` and leave it running; raises Error if one runs there already.
+    """Start a cluster of ``nodes`` machines below ``out/lab`` and leave it running; raises Error if one runs there already.
 
-    With ``record`` the text of the consoles is written to that file. With ``by_installer`` Debian's installer makes the first
-    machine's disk, which is compared with the usual one.
+    A saved one is resumed, unless it is to be ``fresh`` or the text of the consoles is to be written to the file ``record``.
+    With ``by_installer`` Debian's installer makes the first machine's disk, which is compared with the usual one.
     """
-    root = project.root
     ways = choose_boot_ways(nodes, boot)
     if record and not record.absolute().parent.is_dir():
         raise Error(f"--record {record}: no such directory", hint="make it first")
-    directory = watch.trial_directory(root)
-    if processes.list_running_machines(directory):
-        raise Error(f"{directory}: a trial cluster runs there", hint="inv lab-stop ends it")
-    memory = doctor.check_memory(nodes)
-    if memory.state != "ok":
-        raise Error(f"--nodes {nodes}: {memory.text}", hint=memory.remedy)
-    watch.clear_trial(root)
+    directory = _clear_directory(project.root, nodes)
     console = make_console()
     display = StepDisplay(console, directory)
     with run.interrupted_by_signals():
         installed = None
         if by_installer:
-            with display.step("1.1 to 1.3: Debian's installer", 540 * _SLOW[find_accelerator()]):
+            with display.wait("1.1 to 1.3: Debian's installer", 540):
                 installed = installer.install_debian(project, directory)
         repo = build.make_repository_by_content(project, console)
         with display.step("disk with Debian for the first node", 40):
@@ -86,18 +94,51 @@ def start_trial(
         if installed:
             console.print(*disk_contents.compare_disks(installed, disk), sep="\n", soft_wrap=True)
         with Lab(directory, repo, lasting=True, platform=project.platform) as lab:
-            walk = Walk(lab, guide.read_guide(root, repo, lab.url, CARD, NETWORK))
-            take_steps(walk, [*plan_first_steps(installed or disk), *plan_node_steps(ways)], display)
-            members = walk.ok("cluster -v").rstrip()
+            walk = Walk(lab, guide.read_guide(project.sources, repo, lab.url, CARD, NETWORK))
+            recipe = _plan_recipe(project, walk, installed or disk, ways, display, has_mirror=by_installer)
+            saved = SavedClusters(project.cache, lab, project.say, display.wait)
+            saved.start(recipe, fresh=fresh or record is not None, upgrade=True)
+            members = walk.until("cluster -v", rf"(?:^\d+: UP [\s\S]*){{{nodes}}}", BOOT_S).rstrip()
             if record:
                 command = f"inv lab --nodes {nodes} --boot {boot}{' --installer' if installed else ''}"
                 files.write_file(record, finish_recording(walk, command, nodes))
             watch.hand_over_trial(lab)
-    console.print(f"\n# cluster -v\n{members}\n")
-    console.print(
-        "It runs on. inv lab-console 1 is the first node's console, inv lab-status shows all, inv lab-stop ends it.",
-        soft_wrap=True,
-    )  # fmt: skip
+    config = run.format_command([os.path.relpath(directory / ssh_access.CONFIG)])
+    console.print(f"\n# cluster -v\n{members}\n\n{_HOW_TO_GO_ON.format(config=config)}", soft_wrap=True)
+
+
+def _clear_directory(root: Path, nodes: int) -> Path:
+    """Return the directory for a cluster of ``nodes``, emptied; raises Error if one runs there, or memory is short."""
+    directory = watch.trial_directory(root)
+    if processes.list_running_machines(directory):
+        raise Error(f"{directory}: a trial cluster runs there", hint="inv lab-stop ends it")
+    memory = doctor.check_memory(nodes)
+    if memory.state != "ok":
+        raise Error(f"--nodes {nodes}: {memory.text}", hint=memory.remedy)
+    processes.end_machines(directory)  # the switch and the server outlive machines that were powered off
+    watch.clear_trial(root)
+    return directory
+
+
+def _plan_recipe(
+    project: Project, walk: Walk, disk: Path, ways: Sequence[str], display: StepDisplay, *, has_mirror: bool
+) -> ClusterRecipe:
+    """Return how ``walk`` installs a cluster on ``disk``, whose apt gets this machine's mirror unless it ``has_mirror``."""
+    mirror = {} if has_mirror else guest_apt.collect_apt_files(project)
+
+    def let_in(walk: Walk) -> None:
+        for number in range(2, len(ways) + 2):
+            walk.lab.machines[number].wait(PROMPT, BOOT_S)
+        ssh_access.authorize_key(walk.one)
+        guest_apt.connect_mirror(walk.one, mirror, project.say)
+
+    steps = [*plan_first_steps(disk), *plan_node_steps(ways), LabStep("ssh, and Debian's package lists", 15, let_in)]
+    code = map(describe_code, (sys.modules[__name__], guest_apt, ssh_access))
+    return ClusterRecipe(
+        "-".join(["lab", *ways]),
+        [*describe_installation(project, disk), *code, repr(mirror)],
+        lambda: take_steps(walk, steps, display),
+    )
 
 
 def choose_boot_ways(nodes: int, boot: str) -> list[str]:
@@ -147,7 +188,7 @@ def take_steps(walk: Walk, steps: Sequence[LabStep], shown: StepDisplay) -> None
     """Take the steps one after the other; the first Error ends it."""
     for step in steps:
         walk.transcript.heading(step.title)
-        with shown.step(step.title, step.usual * _SLOW[find_accelerator()]):
+        with shown.wait(step.title, step.usual):
             step.act(walk)
 
 
@@ -177,6 +218,10 @@ class StepDisplay:
             yield
         self._say(f"{time.monotonic() - began:5.0f} s  {title}")
 
+    def wait(self, title: str, usual: float) -> AbstractContextManager[None]:
+        """Show a step that takes ``usual`` seconds natively."""
+        return self.step(title, usual * _SLOW[find_accelerator()])
+
     def _say(self, line: str) -> None:
         self._console.print(line, soft_wrap=True)
 
@@ -192,5 +237,7 @@ class _Watched(Progress):
     def get_renderables(self) -> Iterator[RenderableType]:
         """Return the clock, and the line, dim and cut to the terminal's width."""
         yield from super().get_renderables()
-        logs = sorted(self._directory.glob("node*.log"), key=lambda path: path.stat().st_mtime)
-        yield Text(watch.last_console_line(logs[-1]) if logs else "", style="dim", no_wrap=True, overflow="ellipsis")
+        line = ""
+        with suppress(FileNotFoundError, ValueError):  # there is no log, or it has just been renamed
+            line = watch.last_console_line(max(self._directory.glob("node*.log"), key=os.path.getmtime))
+        yield Text(line, style="dim", no_wrap=True, overflow="ellipsis")

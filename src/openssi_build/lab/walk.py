@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from openssi.core.errors import Error
-from openssi.core.qemu import Machine
+from openssi.core.qemu import GUEST_ARGUMENTS, Machine
 from openssi_build.lab import machines
 from openssi_build.lab.guide import GuideSteps
 from openssi_build.lab.machines import Lab
@@ -131,12 +131,13 @@ class Walk:
         self.dialogue(self.steps["step-2-6"][0], questions, ready, BOOT_S)
 
     def restart(self) -> None:
-        """Step 2.7: the first node comes back as the init node."""
+        """Step 2.7: the first node comes back as the init node; the others get its arguments for an emulated machine."""
         line = self.steps["step-2-7"][0]
         self.one.send(f"{line}\n")
         self.transcript.add(self.one.name, f"# {line}")
         self.come_back()
         self.until("cluster -v", r"^1: UP +node1 +10\.10\.0\.1 init", BOOT_S)
+        self.ok(f"ssi-kernel set --arguments '{machines.TCG_ARGUMENTS.removeprefix(GUEST_ARGUMENTS).strip()}'")
 
     def come_back(self) -> None:
         """Wait until the first node has rebooted."""

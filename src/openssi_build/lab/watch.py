@@ -11,7 +11,7 @@ from pathlib import Path
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
-from openssi_build.lab import processes, transcript
+from openssi_build.lab import processes, ssh_access, transcript
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.processes import RunningMachine
 from openssi_build.lab.walk import BOOT_S
@@ -30,16 +30,19 @@ def clear_trial(root: Path) -> None:
 
 
 def hand_over_trial(lab: Lab) -> None:
-    """Prepare the cluster for people: consoles as wide as their terminal, names in the prompts, reboots that come back."""
+    """Prepare the cluster for people: consoles as wide as their terminal, names in the prompts, reboots that come back, ssh."""
     size = shutil.get_terminal_size()
     lines = [f"stty rows {size.lines} columns {size.columns} 2>/dev/null", r"PS1='\h# '"]
     one = lab.machines[1]
     one.command("printf '%s\\n' " + " ".join(run.format_command([line]) for line in lines) + " >/root/.profile")
-    for machine in (machine for machine in lab.machines.values() if machine.running):
+    running = [machine for machine in lab.machines.values() if machine.running]
+    for machine in running:
         machine.send(". /root/.profile\n")
+    for machine in running:
         machine.wait(r"^\S+# ", BOOT_S)
         # While it was made, a reboot had to end the machine: see Lab.rebooted().
         machine.monitor("set-action", reboot="reset")
+    ssh_access.write_ssh_config(one, lab.machines)
 
 
 def stop_trial(root: Path) -> str:
@@ -83,7 +86,8 @@ def _status_rows(where: Path) -> list[dict[str, str]]:
     if not state.machines:
         return []
     alive = processes.list_running_machines(where)
-    heard = transcript.strip_controls((where / "node1.log").read_text(errors="replace"))
+    logs = [*sorted(where.glob("node1.[0-9]*.log"), key=lambda log: int(log.suffixes[0][1:])), where / "node1.log"]
+    heard = transcript.strip_controls("".join(log.read_text(errors="replace") for log in logs))
     rows = []
     for number in sorted(state.machines):
         events = re.findall(rf"\b(nodeup|nodedown) {number}\b", heard)
@@ -104,7 +108,7 @@ def _known(where: Path, number: int) -> RunningMachine:
     if number not in machines:
         choices = ", ".join(map(str, sorted(machines)))
         hint = f"there are {choices}" if choices else "inv lab starts a trial cluster"
-        raise Error(f"node {number}: no such machine", hint=hint)
+        raise Error(f"node {number}: no such machine" if number else "expected the number of a machine", hint=hint)
     return machines[number]
 
 
@@ -130,8 +134,11 @@ def switch_power(root: Path, number: int) -> str:
     machine = Machine(f"node{number}", entry.argv, where, lasting=True)
     machine.start()
     machine.monitor("set-action", reboot="reset")
-    machine.detach()
     state = processes.read_state(where)
     machines = {**state.machines, number: replace(entry, pid=machine.pid)}
     processes.write_state(where, replace(state, machines=machines))
+    ssh_access.close_connection(where, number)
+    if number == 1:  # the port has gone with its qemu
+        ssh_access.write_ssh_config(machine, machines)
+    machine.detach()
     return f"node{number}: switched {'off and on' if was_on else 'on'}"

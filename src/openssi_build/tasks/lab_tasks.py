@@ -13,20 +13,26 @@ from openssi_build.tasks.decorator import task
     help={
         "nodes": "how many machines, 1 to 9",
         "boot": "how all but the first boot: pxe, uefi, etherboot (from a floppy), or mixed",
-        "record": "write the session at the consoles to this file (Markdown)",
+        "record": "write the session at the consoles to this file (Markdown); implies --fresh",
         "installer": "let Debian's installer make the first machine, and compare it with the usual one (once 40 minutes without KVM)",
+        "fresh": "install the cluster by the guide, even if one is saved",
     }
 )
 def lab(
-    project: Project, nodes: int = 3, boot: str = "pxe", record: Path | None = None, installer: bool = False
+    project: Project,
+    nodes: int = 3,
+    boot: str = "pxe",
+    record: Path | None = None,
+    installer: bool = False,
+    fresh: bool = False,
 ) -> None:
-    """Try it: a cluster in virtual machines (8 minutes).
+    """Try it: a cluster in virtual machines (10 minutes once).
 
-    It is made from nothing and left running; with KVM in two minutes.
+    It is installed by the guide, saved, and left running. Later calls resume the saved one in seconds.
     """
     from openssi_build.lab import trial
 
-    trial.start_trial(project, nodes=nodes, boot=boot, record=record, by_installer=installer)
+    trial.start_trial(project, nodes=nodes, boot=boot, record=record, by_installer=installer, fresh=fresh)
 
 
 @task(help={"json": "as JSON"})

@@ -16,4 +16,4 @@ from openssi_build.settings import load_settings  # noqa: E402
 if __name__ == "__main__":
     top, cache, repo = map(Path, sys.argv[1:])
     with mock.patch.object(build, "make_repository_by_content", return_value=repo):
-        trial.start_trial(Project(top, cache, load_settings(top)))
+        trial.start_trial(Project(top, cache, load_settings(top)), fresh=True)
