@@ -13,9 +13,12 @@ from support import shell_state
 from support.file_times import FileTimes, ProcessorClock
 from support.progress import Progress
 from support.tools import ROOT, needs
+from xdist.scheduler import LoadFileScheduling
 
 if TYPE_CHECKING:
     from openssi_build.project import Project
+
+pytest.register_assert_rewrite("support.guide_walk", "support.member_stages", "support.tour")
 
 # How long an example takes says how busy the machine is. CI has the same examples each time; other runs have new ones, and fewer.
 hypothesis.settings.register_profile(
@@ -27,7 +30,8 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("openssi")
 
 # It takes as long as all others together: a worker of its own has it from the start, and builds the packages that others need, too.
-_WALK = "boot/test_install_guide.py"
+# The other two files follow it there, since they resume its cluster.
+_WALK = ("boot/test_install_guide.py", "boot/test_installed_cluster.py", "boot/test_lab.py")
 # The files that take minutes, longest first, so that at the end no worker waits for another: see --durations of `inv test`.
 # The first three need no packages, and the machines of the first are off before the walk starts its second one.
 _LONGEST = (
@@ -51,7 +55,6 @@ _LONGEST = (
     "integration/test_apt_rules.py",
     "integration/test_publish_beside_others.py",
     "integration/test_repository_writers.py",
-    "boot/test_lab.py",
 )
 
 
@@ -79,6 +82,17 @@ def pytest_configure(config: pytest.Config) -> None:
             config.pluginmanager.register(FileTimes(log), "openssi-file-times")
 
 
+def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> LoadFileScheduling | None:
+    """Give whole files to the workers, and all of _WALK to one."""
+
+    class Scheduling(LoadFileScheduling):
+        def _split_scope(self, nodeid: str) -> str:
+            file = super()._split_scope(nodeid)
+            return "walk" if file.endswith(_WALK) else file
+
+    return Scheduling(config, log) if config.getoption("dist") == "loadfile" else None
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print what tests have recorded as the property ``summary``."""
     for report in terminalreporter.getreports("passed"):
@@ -90,7 +104,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Begin with the walk and the unit tests, then the longest files, then the others; within a file the order stays."""
     tests = ROOT / "tests"
-    order = (_WALK, "unit", *_LONGEST)
+    order = (*_WALK, "unit", *_LONGEST)
     assert [name for name in order if not (tests / name).exists()] == []
     places = {tests / name: place for place, name in enumerate(order)}
 

@@ -1,19 +1,21 @@
-"""The boot server's trees that the boots over the network share."""
+"""The boot server's trees that the boots over the network share, and the lab of tests on an installed cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from support.network_boots import CARDS, FLAVOURS, NODES, NetbootDirectory, describe_flavours
 from support.tools import needs
+from support.tour import Tour, open_tour
 
 from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi.netboot import media
 from openssi.netboot.network import Network, derive_network
 from openssi_build.boot import netboot_images
+from openssi_build.lab import disk_image, watch
 from openssi_build.lab.isolated_server import TAP, BootServer
 from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings
@@ -69,3 +71,14 @@ def server(served: NetbootDirectory, tmp_path: Path) -> BootServer:
     made = BootServer(served.on, served.tree, tmp_path)
     made.prepare(list(NODES.values()))
     return made
+
+
+@pytest.fixture
+def walk(project: Project, built_repo: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tour]:
+    """A lab without machines, where `inv lab` would have it in a directory of its own."""
+    needs("mmdebstrap")
+    top = tmp_path_factory.mktemp("walk")
+    debian = disk_image.make_disk(project, log_to=top / "disk.log")
+    with open_tour(Tour, project, debian, built_repo, watch.trial_directory(top)) as tour:
+        yield tour
+        tour.expect_no_known_error()

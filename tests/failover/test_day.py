@@ -1,9 +1,10 @@
-"""A day in the life of three nodes without root failover, a user on each: floods, an upgrade, a power cut, reboots."""
+"""Three nodes without root failover, a user on each: floods, an upgrade, a power cut, reboots."""
 
 from __future__ import annotations
 
 import re
 import socket
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -13,10 +14,9 @@ import pytest
 from support import planted_upgrade
 from support.publishing import web_server
 from support.tools import ROOT, needs
-from support.tour import Tour
+from support.tour import Tour, open_tour
 
-from openssi_build.lab import disk_image, guide, machines, trial
-from openssi_build.lab.machines import Lab
+from openssi_build.lab import disk_image, machines, trial
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
@@ -66,22 +66,23 @@ class Day(Tour):
         self.expect_health()
 
 
-@pytest.fixture(scope="module")
-def day(project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Day]:
-    """The cluster of `inv lab`."""
-    needs("qemu-system-x86_64", "mmdebstrap", "vde_switch", "apt-ftparchive")
-    directory = tmp_path_factory.mktemp("day")
-    disk = disk_image.make_disk(project, log_to=directory / "disk.log")
-    with Lab(directory, built_repo, nice=-10) as lab:
-        walk = Day(lab, guide.read_guide(root, built_repo, lab.url, machines.CARD, machines.NETWORK))
-        for step in (*trial.plan_first_steps(disk), *trial.plan_node_steps(["pxe", "pxe"])):
-            step.act(walk)
-        for number in (2, 3):
-            lab.machines[number].wait(PROMPT, BOOT_S)
-        yield walk
+@pytest.fixture
+def day(project: Project, built_repo: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Day]:
+    """A lab without machines."""
+    needs("mmdebstrap", "apt-ftparchive")
+    top = tmp_path_factory.mktemp("day")
+    with open_tour(
+        Day, project, disk_image.make_disk(project, log_to=top / "disk.log"), built_repo, top / "lab"
+    ) as day:
+        yield day
 
 
-def test_a_user_works_on_each_node(day: Day) -> None:
+def users(day: Day) -> None:
+    """Three nodes as `inv lab` installs them, and a user who works on each; on node 3 she waits for the lock of node 2."""
+    for step in (*trial.plan_first_steps(day.debian), *trial.plan_node_steps(["pxe", "pxe"])):
+        step.act(day)
+    for number in (2, 3):
+        day.lab.machines[number].wait(PROMPT, BOOT_S)
     with web_server(ROOT / "tests/support/programs") as uri:
         url = uri.replace("127.0.0.1", machines.HOST)
         day.ok(f"wget --quiet --directory-prefix /srv {url}/user_work.py {url}/flood.py")
@@ -90,47 +91,46 @@ def test_a_user_works_on_each_node(day: Day) -> None:
     day.until("ls /home/alice", r"on2\.locked", BOOT_S)
     day.log_in(3, "lock")
     day.expect_health()
-    day.reached.add("users")
 
 
-def test_an_upgrade_of_libc_systemd_openssl_python_sshd_and_the_kernel_ends_no_program(
-    day: Day, project: Project, tmp_path: Path
-) -> None:
-    day.needs("users")
-    kernel = planted_upgrade.plant_upgrade(project, tmp_path)
+def upgraded(day: Day) -> None:
+    """The same after an upgrade, which has restarted no daemon of the other nodes."""
+    day.resume(users)
+    directory = Path(tempfile.mkdtemp(dir=day.lab.directory))
+    planted_upgrade.plant_upgrade(day.project, directory)
     daemons = [day.daemons(number) for number in (2, 3)]
     day.append("/etc/apt/preferences.d/0planted", planted_upgrade.PIN)
-    with web_server(tmp_path) as uri:
+    with web_server(directory) as uri:
         source = f"deb [trusted=yes] {uri.replace('127.0.0.1', machines.HOST)} ./"
         day.ok(f"echo '{source}' >/etc/apt/sources.list.d/planted.list && apt-get -qq update")
         day.ok("DEBIAN_FRONTEND=noninteractive apt-get --yes -o Dpkg::Use-Pty=0 dist-upgrade </dev/null")
+    assert [day.daemons(number) for number in (2, 3)] == daemons
+
+
+def test_an_upgrade_of_libc_systemd_openssl_python_sshd_and_the_kernel_ends_no_program(day: Day) -> None:
+    day.resume(upgraded)
+    kernel = planted_upgrade.find_next_kernel(day.project).removeprefix("linux-image-")
     versions = day.ok(f"dpkg-query --show {' '.join(planted_upgrade.PACKAGES)}")
     assert versions.count(planted_upgrade.SUFFIX) == len(planted_upgrade.PACKAGES)
-    assert [day.daemons(number) for number in (2, 3)] == daemons
     assert kernel in day.until("ssi-status", r"node 2-3 runs programs that an upgrade has replaced", BOOT_S)
-    day.reached.add("upgrade")
 
 
 def test_the_init_node_has_no_power_for_ten_minutes_and_only_its_own_programs_end(day: Day) -> None:
-    day.needs("upgrade")
+    day.resume(upgraded)
     before = {number: day.processes(number) for number in (2, 3)}
     day.one.kill()
     time.sleep(AWAY_S)  # the outage itself: beyond the watchdogs of journald, udevd and logind
     day.come_back()
     day.expect_survival(before)
-    day.reached.add("power")
 
 
-def test_a_lock_stays_with_its_node_while_the_init_node_reboots(day: Day) -> None:
-    day.needs("power")
+def test_a_lock_stays_with_its_node_while_the_init_node_reboots_and_the_others_follow_into_the_new_kernel(
+    day: Day,
+) -> None:
+    day.resume(upgraded)
     before = {number: day.processes(number) for number in (2, 3)}
     day.restart()
     day.expect_survival(before)
-    day.reached.add("reboot")
-
-
-def test_the_others_reboot_one_by_one_into_the_new_kernel_and_the_old_files_go(day: Day) -> None:
-    day.needs("reboot")
     day.one.send("ssi-shutdown --rolling -t 1500\n")
     for number in (2, 3):
         day.lab.rebooted(number)
@@ -145,7 +145,7 @@ def test_the_others_reboot_one_by_one_into_the_new_kernel_and_the_old_files_go(d
 
 @pytest.mark.parametrize("number", [1, 2])
 def test_a_user_s_floods_end_no_daemon_and_take_no_node_down(day: Day, number: int) -> None:
-    day.needs("users")
+    day.resume(users)
     before, downs = day.processes(number), day.one.text.count("nodedown")
     flood = f"python3 /srv/flood.py {FLOOD_S} {machines.NETWORK}"
     day.lab.machines[number].send(f"su --login alice --command '{flood}' >/tmp/reached; touch /tmp/flooded\n")
@@ -159,7 +159,7 @@ def test_a_user_s_floods_end_no_daemon_and_take_no_node_down(day: Day, number: i
 
 
 def test_a_user_cannot_take_the_port_of_the_root_s_server(day: Day) -> None:
-    day.needs("users")
+    day.resume(users)
     listen = "su --login alice --command \"python3 -c 'import socket; socket.socket(proto={}).bind((str(), {}))'\""
     for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_MPTCP):
         day.ok(listen.format(protocol, 2050), on=2)

@@ -2,44 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 from support import nfs_suites
-from support.installed_members import Members, open_lab
+from support.installed_members import Members
+from support.member_stages import two_nodes_with_own_disks
 
 from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.walk import BOOT_S
-from openssi_build.project import Project
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
 
-@pytest.fixture(scope="module")
-def members(
-    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Members]:
-    """Machine 1 has Debian on its disk, machine 2 empty disks."""
-    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("mirror")) as members:
-        members.mirrored = True
-        members.insert_empty_disk("shared")
-        members.insert_empty_disk("home")
-        yield members
+@pytest.fixture
+def members(members: Members) -> Members:
+    """Machine 2 has disks of its own."""
+    members.mirrored = True
+    return members
 
 
-def test_three_nodes_are_installed(members: Members) -> None:
-    members.install_first_node()
-    members.add_machine(2)
+def three_nodes(members: Members) -> None:
+    """Nodes 1 and 2 may serve the root, and /home from a partition."""
+    members.resume(two_nodes_with_own_disks)
     members.add_machine(3)
     for number in (1, 2):
         members.ok(f"printf ',64M,L\\n,,L\\n' | onnode {number} sfdisk --quiet /dev/vdb")
     members.prepare_failover("/dev/vdb1")
-    members.reached.add("nodes")
 
 
-def test_the_root_and_home_get_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
-    members.needs("nodes")
+def copies(members: Members) -> None:
+    """With root failover, and equal copies of both filesystems."""
+    members.resume(three_nodes)
     members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
     members.ok("ssi-failover convert")
     members.one.send("reboot\n")
@@ -48,13 +40,16 @@ def test_the_root_and_home_get_a_copy_on_another_machine_which_takes_over(member
     members.ok("findmnt /home && echo before >/home/old")
     members.switch_failover_on("".join(f" --copy {n}:/dev/vda1 --copy /home={n}:/dev/vdb1:/dev/vdb2" for n in (1, 2)))
     members.wait_for_equal_copies()
+
+
+def test_the_root_and_home_get_a_copy_on_another_machine_which_takes_over(members: Members) -> None:
+    members.resume(copies)
     members.come_back_as_a_node(members.lose_server())
     members.wait_for_equal_copies()
-    members.reached.add("copies")
 
 
 def test_nfstest_passes_across_a_move_and_a_power_cut(members: Members) -> None:
-    members.needs("copies")
+    members.resume(copies)
     nfs_suites.install_nfstest(members)
     first = members.server(NUMBERS)
     with nfs_suites.run_suite(members, nfs_suites.lock_suite(first)):
@@ -67,8 +62,10 @@ def test_nfstest_passes_across_a_move_and_a_power_cut(members: Members) -> None:
     members.wait_for_equal_copies()
 
 
-def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members) -> None:
-    members.needs("copies")
+def test_a_disk_with_a_copy_is_replaced_and_the_first_node_starts_again_without_its_copy(members: Members) -> None:
+    members.resume(copies)
+    members.move_root(2)
+    members.ok("echo 2 >/home/file && sync /home/file", on=3)
     members.move_root(1)
     members.lab.machines[2].kill()
     members.insert_empty_disk("shared")
@@ -78,11 +75,6 @@ def test_a_disk_with_a_copy_is_replaced_while_the_cluster_runs(members: Members)
     members.lab.machines[2].kill()
     members.come_back_as_a_node(2)
     members.wait_for_equal_copies()
-    members.reached.add("replaced")
-
-
-def test_the_disk_of_the_first_node_starts_it_again_without_its_copy(members: Members) -> None:
-    members.needs("replaced")
     members.switch_failover_off()
     members.start_without_failover()
     members.ok("findmnt --source /dev/vdb1 --mountpoint /home && grep before /home/old && grep . /home/file")

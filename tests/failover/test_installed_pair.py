@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from support import planted_upgrade
-from support.installed_members import Members, open_lab
+from support.installed_members import Members
 from support.member_consoles import wait_for_more
+from support.member_stages import two_nodes_with_own_disks
 from support.waiting import eventually
 
 from openssi.cluster.failover_settings import IN_LAYER
@@ -32,26 +31,30 @@ LOAD = (
 )
 
 
-@pytest.fixture(scope="module")
-def members(
-    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Members]:
-    """Machine 1 has Debian on its disk, machine 2 empty disks."""
-    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("pair")) as members:
-        members.mirrored = True
-        members.insert_empty_disk("shared")
-        members.insert_empty_disk("home")
-        yield members
+@pytest.fixture
+def members(members: Members) -> Members:
+    """Machine 2 has disks of its own."""
+    members.mirrored = True
+    return members
 
 
-def test_two_nodes_are_installed(members: Members) -> None:
-    members.install_first_node()
-    members.prepare_pair()
-    members.reached.add("nodes")
+def prepared(members: Members) -> None:
+    """Both nodes may serve the root, and have a boot device."""
+    members.resume(two_nodes_with_own_disks)
+    members.allow_pair()
+
+
+def switched_on(members: Members) -> None:
+    """With root failover, and equal copies."""
+    members.resume(prepared)
+    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
+    members.ok("systemctl enable nftables && ssi-service set nftables 1:2")
+    members.switch_failover_on(f" --copy 1:{PLACE} --copy 2:{PLACE}", PAIR)
+    members.wait_for_equal_copies()
 
 
 def test_a_watchdog_is_tried_before_root_failover_is_on(members: Members) -> None:
-    members.needs("nodes")
+    members.resume(prepared)
     members.ok("onnode 2 modprobe i6300esb")
     members.lab.machines[2].monitor("set-action", watchdog="none")
     members.ok("ssi-failover test 2 2>&1 | grep 'node 2: still runs'")
@@ -62,18 +65,14 @@ def test_a_watchdog_is_tried_before_root_failover_is_on(members: Members) -> Non
     members.until("cluster -v", r"^2: UP", BOOT_S)
 
 
-def test_root_failover_is_switched_on(members: Members) -> None:
-    members.needs("nodes")
-    members.ok("echo ,,L | onnode 2 sfdisk --quiet /dev/vda")
-    members.ok("systemctl enable nftables && ssi-service set nftables 1:2")
-    members.switch_failover_on(f" --copy 1:{PLACE} --copy 2:{PLACE}", PAIR)
-    members.wait_for_equal_copies()
+def test_root_failover_is_switched_on_beside_a_firewall(members: Members) -> None:
+    members.resume(switched_on)
+    members.server(PAIR)
     members.ok("onall systemctl is-active nftables")
-    members.reached.add("on")
 
 
 def test_the_layer_is_in_memory_and_has_a_log_of_its_own(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     members.ok(f"{IN_LAYER} stat -f -c %T /usr | grep -x ramfs")
     members.ok(f"logger --tag system above && {IN_LAYER} logger -p warning -t layer below")
     members.until("journalctl --boot --identifier system", "above", BOOT_S)
@@ -81,7 +80,7 @@ def test_the_layer_is_in_memory_and_has_a_log_of_its_own(members: Members) -> No
 
 
 def test_nobody_answers_for_rpcbind(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     bind = "import socket; socket.socket(socket.AF_UNIX).bind(chr(0) + '/run/rpcbind.sock')"
     members.ok(f"""runuser -u nobody -- python3 -c "{bind}" 2>&1 | grep in.use""")
     members.ok("systemctl unmask rpcbind.socket && ssi-service set rpcbind.socket every && systemctl daemon-reload")
@@ -101,7 +100,7 @@ def claim_switched_off(machine: Machine, number: int) -> None:
 
 
 def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     machines = members.lab.machines
     counts = {number: machines[number].text.count(ASKS) for number in PAIR}
     machines[2].monitor("set_link", name="card", up=False)
@@ -131,7 +130,7 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
 
 
 def test_a_board_is_added_and_tried_while_the_engine_runs(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     program, machines = "/usr/local/sbin/switch-power", members.lab.machines
     with PowerSwitch(machines) as switch:  # only machine 1 reaches it
         members.ok(f"printf %b {shlex.quote(repr(switch.script)[1:-1])} >{program} && chmod 700 {program}")
@@ -148,7 +147,7 @@ def test_a_board_is_added_and_tried_while_the_engine_runs(members: Members) -> N
 
 
 def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Members, project: Project) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     name = planted_upgrade.find_next_kernel(project)
     version = name.removeprefix("linux-image-")
     members.install_packages(project.apt().download([name]))
@@ -169,14 +168,14 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
 
 
 def test_the_cluster_restarts_right_after_a_move(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     members.shut_down("ssi-failover move && ssi-shutdown -r -t 1500", on=members.server(PAIR))
     members.start_members(PAIR)
     members.wait_for_equal_copies()
 
 
 def test_new_times_do_not_reach_one_node_after_the_other(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     members.ok("ssi-shutdown --rolling --dry-run")
     members.ok("sed -i 's/^token-ms = 10000/token-ms = 11000/' /cluster/etc/failover.toml && ssi-failover update")
     for line in ("ssi-shutdown --rolling", "ssi-status --check"):
@@ -184,7 +183,7 @@ def test_new_times_do_not_reach_one_node_after_the_other(members: Members) -> No
 
 
 def test_root_failover_is_switched_off_from_a_node_that_does_not_serve_the_root(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     members.ok("ssi-failover move 1")
     assert members.server(PAIR) == 1
     members.ok("ssi-failover off", on=2)

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.installed_members import Members, open_lab
+from support.installed_members import Members
 from support.servers import free_port
 
 from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings
 from openssi_build.lab import disk_array, machines, small_members
-from openssi_build.lab.installed_members import PAIR
+from openssi_build.lab.installed_members import PAIR, make_disks
 from openssi_build.lab.walk import BOOT_S, PROMPT
-from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
@@ -23,19 +24,10 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 READ_KEYS = 'sg_persist --no-inquiry --in --read-keys "$(findmnt --noheadings --output SOURCE /)"'
 
 
-@pytest.fixture(scope="module")
-def members(
-    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Members]:
-    """Machines 1 and 2 reach the disk with Debian, at first without reservations."""
-    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("reserved")) as members:
-        yield members
-
-
-@pytest.fixture(scope="module")
-def array(project: Project, members: Members) -> Iterator[str]:
-    """The URL at which a further machine serves that disk to qemu."""
-    directory, port = members.lab.directory / "small", free_port()
+@contextmanager
+def run_array(members: Members) -> Iterator[str]:
+    """Yield the URL at which a further machine serves the root's disk to qemu."""
+    project, directory, port = members.project, Path(tempfile.mkdtemp(dir=members.lab.directory)), free_port()
     settings = FailoverSettings(f"UUID={small_members.DISK}", (3,))
     with machines.Lab(directory, directory) as lab:
         with chroot.Chroot(package_chroot.machine_base(project.root, project.cache)) as debian:
@@ -55,39 +47,46 @@ def start_from_the_disk(members: Members) -> None:
     members.until("cluster -v", r"^1: UP .* init[\s\S]*^2: UP", BOOT_S)
 
 
-def test_two_nodes_are_installed_with_the_answer_yes(members: Members) -> None:
+def answered_yes(members: Members) -> None:
+    """Two nodes that were installed with the answer yes, on a disk without reservations."""
+    make_disks(members.lab.directory, members.debian)
     members.install_first_node(failover=True)
     members.ok("apt-get install --yes sg3-utils")
     members.add_machine(2, failover=True)
     members.give_boot_device(1, "")
     members.give_boot_device(2, "--failover")
-    members.reached.add("nodes")
 
 
-def test_a_disk_without_reservations_is_refused(members: Members) -> None:
-    members.needs("nodes")
-    for order in ("test 2", "on"):
-        members.ok(f"ssi-failover {order} --reserve-disk 2>&1 | grep 'error: .*persistent reservations'")
-    members.ok("ssi-failover | grep 'is off'")
+def switched_on(members: Members) -> None:
+    """The disk was moved into an array and tried, and root failover is on. The machines are off: the array is not saved."""
+    members.resume(answered_yes)
     members.append("/etc/initramfs-tools/modules", ["virtio_scsi", "sd_mod"])
     members.ok("update-initramfs -u")
     members.shut_down("ssi-shutdown -h -t 1500", on=1)
-    members.reached.add("off")
+    with run_array(members) as members.array:
+        start_from_the_disk(members)
+        members.ok("ssi-failover test 2 --reserve-disk | grep 'node 1 has taken its key'", on=2)
+        members.ok(f"{READ_KEYS} | grep 'NO registered'")
+        members.switch_failover_on(" --reserve-disk", PAIR)
+        members.until("ssi-status --check", r"^all is well", BOOT_S)
+        members.shut_down("ssi-shutdown -h -t 1500", on=1)
 
 
-def test_the_disk_is_tried_and_root_failover_switched_on(members: Members, array: str) -> None:
-    members.needs("off")
-    members.array = array
-    start_from_the_disk(members)
-    members.ok("ssi-failover test 2 --reserve-disk | grep 'node 1 has taken its key'", on=2)
-    members.ok(f"{READ_KEYS} | grep 'NO registered'")
-    members.switch_failover_on(" --reserve-disk", PAIR)
-    members.until("ssi-status --check", r"^all is well", BOOT_S)
-    members.reached.add("on")
+def start_with_failover(members: Members) -> None:
+    members.resume(switched_on)
+    members.array = members.helpers.enter_context(run_array(members))
+    members.start_members(PAIR)
+
+
+def test_a_disk_without_reservations_is_refused(members: Members) -> None:
+    members.resume(answered_yes)
+    for order in ("test 2", "on"):
+        members.ok(f"ssi-failover {order} --reserve-disk 2>&1 | grep 'error: .*persistent reservations'")
+    members.ok("ssi-failover | grep 'is off'")
 
 
 def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> None:
-    members.needs("on")
+    start_with_failover(members)
     # The trigger of any package with files in /usr; dpkg succeeds even if the update fails.
     install = "dpkg-trigger --no-await /usr && dpkg --triggers-only --pending"
     other = 3 - members.server(PAIR)
@@ -105,7 +104,7 @@ def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> N
 
 
 def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(members: Members) -> None:
-    members.needs("on")
+    start_with_failover(members)
     lost = members.server(PAIR)
     left = 3 - lost
     members.ok("echo written >/srv/file && sync /srv/file /srv", on=lost)
@@ -119,7 +118,7 @@ def test_the_node_that_is_left_takes_over_and_starts_alone_after_a_power_cut(mem
 
 
 def test_new_times_reach_the_members_only_when_all_restart(members: Members) -> None:
-    members.needs("on")
+    start_with_failover(members)
     other = 3 - members.server(PAIR)
     tokens = f"onall {IN_LAYER} corosync-cmapctl -g totem.token | grep -c"
     members.ok("sed -i 's/^token-ms = 10000/token-ms = 11000/' /cluster/etc/failover.toml && ssi-failover update")
@@ -134,7 +133,7 @@ def test_new_times_reach_the_members_only_when_all_restart(members: Members) -> 
 
 
 def test_the_disk_is_free_when_root_failover_is_off(members: Members) -> None:
-    members.needs("on")
+    start_with_failover(members)
     members.ok("ssi-failover move 1")
     assert members.server(PAIR) == 1
     members.ok("ssi-failover off")

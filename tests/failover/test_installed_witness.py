@@ -3,47 +3,39 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from pathlib import Path
+from dataclasses import replace
 
 import pytest
-from support.installed_members import HOME, Members, make_debian_disk, open_lab
+from support.installed_members import HOME, Members
+from support.member_stages import two_nodes
 
 from openssi.cluster.disk_login import LOGIN
 from openssi.core import run
 from openssi_build.lab import machines
-from openssi_build.lab.installed_members import PAIR
+from openssi_build.lab.installed_members import OUTSIDE, PAIR
 from openssi_build.lab.walk import BOOT_S, PROMPT, Walk
-from openssi_build.project import Project
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
-ADDRESS = "10.10.0.9"
+ADDRESS = f"{machines.NETWORK}.{OUTSIDE}"
 TARGET = "iqn.2001-01.test:disk"
 BOTH_VOTES = r"node 1 .*has the vote\s+node 2 .*has the vote"
 
 
-@pytest.fixture(scope="module")
-def members(
-    project: Project, root: Path, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Members]:
-    """Machines 1 and 2 reach the disk with Debian."""
-    with open_lab(project, root, built_repo, tmp_path_factory.mktemp("witnessed")) as members:
-        yield members
+def find_witness(members: Members) -> Walk:
+    """Return the machine outside of the cluster, as the first one of a walk."""
+    return Walk(replace(members.lab, machines={1: members.lab.machines[OUTSIDE]}), members.steps)
 
 
-@pytest.fixture(scope="module")
-def witness(project: Project, members: Members) -> Iterator[Walk]:
-    """A machine with Debian on the members' switch. It has a lab of its own, so it runs on when they restart."""
-    with machines.Lab(members.lab.directory / "witness", members.lab.repo, nice=-10) as lab:
-        disk = lab.directory / "disk.qcow2"
-        run.run(machines.overlay_command(make_debian_disk(project, lab.directory), disk))
-        argv = machines.first_node_command(disk, members.lab.switch)
-        lab.start(1, [word.replace(machines.machine_mac(1), machines.machine_mac(9)) for word in argv])
-        yield Walk(lab, members.steps)
-
-
-def test_the_witness_is_installed(witness: Walk) -> None:
+def with_witness(members: Members) -> None:
+    """Two nodes that may serve the root, and a machine with Debian on their switch, which offers its vote and a disk."""
+    members.resume(two_nodes)
+    disk = members.lab.directory / "witness.qcow2"
+    run.run(machines.overlay_command(members.debian, disk))
+    argv = machines.first_node_command(disk, members.lab.switch)
+    members.lab.start(OUTSIDE, [word.replace(machines.machine_mac(1), machines.machine_mac(OUTSIDE)) for word in argv])
+    members.allow_pair()
+    witness = find_witness(members)
     witness.one.wait(PROMPT, BOOT_S)
     witness.until("ip route", r"^default", BOOT_S)
     witness.ok(f"ip address add {ADDRESS}/24 dev {machines.CARD} && ip link set {machines.CARD} up")
@@ -56,14 +48,10 @@ def test_the_witness_is_installed(witness: Walk) -> None:
     witness.ok("tgt-admin --execute")
 
 
-def test_two_nodes_are_installed(members: Members) -> None:
-    members.install_first_node()
-    members.prepare_pair()
-    members.reached.add("nodes")
-
-
-def test_root_failover_is_switched_on(members: Members, witness: Walk) -> None:
-    members.needs("nodes")
+def switched_on(members: Members) -> None:
+    """With root failover, and /home by iSCSI."""
+    members.resume(with_witness)
+    witness = find_witness(members)
     members.ok("apt-get install --yes corosync-qdevice open-iscsi")
     members.ok("echo i6300esb >>/etc/modules; onall modprobe i6300esb")
     log_in = f"/usr/sbin/iscsistart -i iqn.2001-01.test:node$ssi_node -t {TARGET} -g 1 -a {ADDRESS}"
@@ -79,13 +67,17 @@ def test_root_failover_is_switched_on(members: Members, witness: Walk) -> None:
     members.ok(f"ssh -n -o StrictHostKeyChecking=accept-new {ADDRESS} true")
     members.switch_failover_on(f" --witness-host {ADDRESS}", PAIR)
     witness.until("openssi-witness", BOTH_VOTES, BOOT_S)
-    members.reached.add("on")
+
+
+def test_root_failover_is_switched_on(members: Members) -> None:
+    members.resume(switched_on)
     members.ok("onall systemctl is-system-running --wait")
     members.until("ssi-status --check", r"^all is well", BOOT_S)
 
 
-def test_the_cluster_goes_on_without_the_vote_and_after_broken_sessions(members: Members, witness: Walk) -> None:
-    members.needs("on")
+def test_the_cluster_goes_on_without_the_vote_and_after_broken_sessions(members: Members) -> None:
+    members.resume(switched_on)
+    witness = find_witness(members)
     witness.ok("systemctl stop corosync-qnetd && ss --kill sport = 3260 | grep ESTAB")
     members.until("ssi-status --check", "the witness does not vote", BOOT_S)
     other = 3 - members.server(PAIR)
@@ -98,7 +90,7 @@ def test_the_cluster_goes_on_without_the_vote_and_after_broken_sessions(members:
 
 
 def test_the_root_stays_served_when_the_next_node_cannot_take_it(members: Members) -> None:
-    members.needs("on")
+    members.resume(switched_on)
     server = members.server(PAIR)
     other = 3 - server
     members.ok("blockdev --setro /dev/vda1", on=other)
@@ -110,8 +102,9 @@ def test_the_root_stays_served_when_the_next_node_cannot_take_it(members: Member
     assert members.server(PAIR) == other
 
 
-def test_the_node_that_is_left_takes_the_root_and_the_disk_over(members: Members, witness: Walk) -> None:
-    members.needs("on")
+def test_the_node_that_is_left_takes_the_root_and_the_disk_over(members: Members) -> None:
+    members.resume(switched_on)
+    witness = find_witness(members)
     lost = members.server(PAIR)
     left = 3 - lost
     members.ok("echo kept >/home/file && findmnt /home && sync /home/file", on=lost)
@@ -123,7 +116,8 @@ def test_the_node_that_is_left_takes_the_root_and_the_disk_over(members: Members
     witness.until("openssi-witness", BOTH_VOTES, BOOT_S)
 
 
-def test_the_cluster_is_switched_off_with_a_clean_disk(members: Members, witness: Walk) -> None:
-    members.needs("on")
+def test_the_cluster_is_switched_off_with_a_clean_disk(members: Members) -> None:
+    members.resume(switched_on)
+    witness = find_witness(members)
     members.shut_down("ssi-shutdown -h -t 1500", on=members.server(PAIR))
     assert "needs_recovery" not in witness.ok("dumpe2fs -h /srv/disk")

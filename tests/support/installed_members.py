@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 from openssi.core.errors import Error
-from openssi_build.lab import disk_image, guide, machines
-from openssi_build.lab.installed_members import NUMBERS, InstalledMembers, make_disks
+from openssi_build.lab import disk_image
+from openssi_build.lab.installed_members import NUMBERS, InstalledMembers
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
-from support.outside_client import CVIP, PEER, PEER_PORT
-from support.tools import needs
+from support.outside_client import CVIP, PEER, PEER_PORT, OutsideClient, run_client
 from support.tour import Tour, empty
 from support.waiting import eventually
 
@@ -26,7 +26,19 @@ SERVICES = "openssi-dnsmasq openssi-httpd cron"  # once per cluster
 
 @dataclass
 class Members(Tour, InstalledMembers):
-    """The machines, and the steps that tests take on them."""
+    """The machines, and the steps that tests take on them. What runs beside them ends with ``helpers``."""
+
+    helpers: ExitStack = field(default_factory=ExitStack)
+
+    @cached_property
+    def client(self) -> OutsideClient:
+        """A machine outside of the cluster, which starts when it is first used, and is not saved."""
+        return self.helpers.enter_context(run_client(self.project, self.lab))
+
+    def authorize_client(self) -> None:
+        """Let the client log in as root, with its key /key."""
+        key = self.client.ok("ssh-keygen -q -t ed25519 -N '' -f /key && cat /key.pub")
+        self.ok(f"mkdir -p /root/.ssh && echo {key} >>/root/.ssh/authorized_keys")
 
     def insert_empty_disk(self, name: str) -> None:
         """Give machine 2 a new disk for its copy of the disk ``name``."""
@@ -167,15 +179,3 @@ def make_debian_disk(project: Project, directory: Path) -> Path:
     packages = ["openssi", "openssi-failover", "openssi-loadlevel", "nfstest", "nginx", *COMPILER]
     packages += ["openssi-witness", "corosync-qdevice", "open-iscsi", "tgt", "sg3-utils"]
     return disk_image.make_disk(project, log_to=directory / "disk.log", packages=packages)
-
-
-@contextmanager
-def open_lab(project: Project, root: Path, repository: Path, directory: Path) -> Iterator[Members]:
-    """Yield machines that are off: Debian on the root's disk, empty disks in ``directory``, and ``repository`` to install from."""
-    needs("qemu-system-x86_64", "mmdebstrap", "vde_switch")
-    make_disks(directory, make_debian_disk(project, directory))
-    with machines.Lab(directory, repository, nice=-10) as lab:  # as in tests/boot/test_failover.py
-        steps = guide.read_guide(root, repository, lab.url, machines.CARD, machines.NETWORK)
-        for name in ("CVIP", "loadlevel"):
-            steps.update(guide.parse_steps((root / f"docs/README.{name}.md").read_text()))
-        yield Members(lab, steps)

@@ -21,6 +21,7 @@ from support.waiting import eventually
 CVIP, ADDRESS = f"{machines.NETWORK}.100", f"{machines.NETWORK}.200"
 PEER = ROOT / "tests/support/programs/cvip_peer.py"
 PEER_PORT = 81
+LOGIN = f"ssh -nq -i /key -o StrictHostKeyChecking=accept-new {CVIP} cat /run/ssi/nodenum"
 
 
 @dataclass(frozen=True)
@@ -63,9 +64,11 @@ def run_client(project: Project, lab: Lab) -> Iterator[OutsideClient]:
     """Start the machine on the switch of ``lab``, and end it with the block."""
     card = ["-netdev", f"vde,id=inside,sock={lab.switch}", "-device", "virtio-net-pci,netdev=inside,romfile="]
     kernel = qualified_kernels.fetch_kernel(project)
+    directory = lab.directory / "client"
+    directory.mkdir()
     with Chroot(package_chroot.machine_base(project.root, project.cache)) as session:
         session.copy_in(PEER, f"/{PEER.name}")
-        with run_debian_machine(kernel, session, lab.directory, ("virtio_net", "nfsv4"), extra=card) as machine:
+        with run_debian_machine(kernel, session, directory, ("virtio_net", "nfsv4"), extra=card) as machine:
             client = OutsideClient(machine)
             client.ok(f"modprobe virtio_net && ip address add {ADDRESS}/24 dev eth0 && ip link set eth0 up")
             yield client

@@ -1,22 +1,25 @@
-"""The machines that walk through the install guide, what the walk needs beside them, and how far it has come."""
+"""The machines that walk through the install guide, what tests need beside them, and the saved clusters that tests start from."""
 
 from __future__ import annotations
 
+import inspect
 import re
+import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
+from typing import Any, Self, TypeVar
 
-import pytest
-
-from openssi.core.qemu import GUEST_ARGUMENTS
-from openssi_build.lab import machines
+from openssi_build.lab import guide, machines
+from openssi_build.lab.saved_clusters import ClusterRecipe, SavedClusters, describe_code, describe_installation
 from openssi_build.lab.walk import BOOT_S, Walk
+from openssi_build.project import Project
 from support import devices
 from support.publishing import web_server
 from support.servers import listening
+from support.tools import needs
 from support.waiting import eventually
 
 UPGRADED = ("libc6", "libssl3t64", "libsystemd-shared", "libsystemd0", "systemd")
@@ -28,19 +31,29 @@ _KINDS = "service,socket,mount,automount,swap,target,device,timer,path"
 
 @dataclass
 class Tour(Walk):
-    """The walk, and the steps that were ``reached``."""
+    """The walk through the guide of ``project``, on a copy of ``debian``, the disk of the first machine."""
 
-    reached: set[str] = field(default_factory=set)
+    _: KW_ONLY
+    project: Project
+    debian: Path
 
-    def needs(self, step: str) -> None:
-        """Skip the calling test when ``step`` has failed: without it the test proves nothing."""
-        if step not in self.reached:
-            pytest.skip(f"step {step} was not reached")
+    def resume(self, stage: Callable[[Self], None], *, fresh: bool = False) -> None:
+        """Start a private copy of the cluster that the function ``stage`` leaves; it is called only if none is saved.
 
-    def restart(self) -> None:
-        """Restart the first node; later ones get its arguments for an emulated machine, which ssi-create does not pass on."""
-        super().restart()
-        self.ok(f"ssi-kernel set --arguments '{machines.TCG_ARGUMENTS.removeprefix(GUEST_ARGUMENTS).strip()}'")
+        A stage may begin by resuming another one. It must end with each machine at its prompt, or off.
+        """
+        modules = [sys.modules[kind.__module__] for kind in type(self).__mro__[:-1]]
+        code = sorted(map(describe_code, {*modules, *_list_called(stage)}))
+        name = f"{stage.__module__.rpartition('.')[2]}.{stage.__name__}"
+        recipe = ClusterRecipe(name, [*describe_installation(self.project, self.debian), *code], lambda: stage(self))
+        SavedClusters(self.project.cache, self.lab).start(recipe, fresh=fresh)
+
+    def expect_no_known_error(self) -> None:
+        """Fail if a console has printed an error of the old guide, or one that no guide could explain."""
+        consoles = "".join(log.read_text(errors="replace") for log in self.lab.directory.glob("node*.log"))
+        # A call trace alone is none: the kernel prints it for programs that wait for the root longer than two minutes.
+        errors = r"cpio: .*No such file.*|(?:BUG:|Oops|WARNING: CPU|Kernel panic|Stale file handle).*"
+        assert re.findall(errors, consoles) == []
 
     def lines(self, line: str, on: int = 1) -> list[str]:
         """Run ``line`` on a node; return its output lines. Messages of the cluster may be among them."""
@@ -122,6 +135,32 @@ class Tour(Walk):
         """Wait until the writer on node 2 goes on; it must not have lost a number."""
         before = self.numbers()
         eventually(lambda: self.numbers() >= before + 3, "three more numbers of the writer on node 2", every=1)
+
+
+_Tour = TypeVar("_Tour", bound=Tour)
+
+
+@contextmanager
+def open_tour(kind: type[_Tour], project: Project, debian: Path, repository: Path, directory: Path) -> Iterator[_Tour]:
+    """Yield a lab without machines in ``directory``, with ``repository`` to install from; only its logs stay there."""
+    needs("qemu-system-x86_64", "vde_switch", "zstd")
+    # pacemaker kills its own daemons when they do not answer for seconds, as on a host that does much else.
+    with machines.Lab(directory, repository, nice=-10) as lab:
+        steps = guide.read_guide(project.root, repository, lab.url, machines.CARD, machines.NETWORK)
+        try:
+            yield kind(lab, steps, project=project, debian=debian)
+        finally:
+            for disk in (*directory.glob("*.img"), *directory.glob("*.qcow2")):
+                disk.unlink()
+
+
+def _list_called(function: Callable[..., Any]) -> Iterator[Callable[..., Any]]:
+    """Yield ``function``, and the functions of the tests that it names, and so on."""
+    yield function
+    for name in function.__code__.co_names:
+        named = function.__globals__.get(name)
+        if inspect.isfunction(named) and not named.__module__.startswith("openssi") and named is not function:
+            yield from _list_called(inspect.unwrap(named))
 
 
 def failed_units(text: str) -> int:
