@@ -36,6 +36,14 @@ def test_with_answers_the_machine_is_the_first_node_and_purging_gives_it_back(ma
     code, output = machine.apt("install", "--reinstall", *(name for name in machine.debs if "/openssi_" in name))
     assert code == 0, output
     assert (machine.tree / "etc/clustertab").read_text() == table
+    # The initramfs is made again only for another script in it.
+    tools = [name for name in machine.debs if "/openssi-tools_" in name]
+    sums = machine.tree / "var/lib/openssi/initramfs.sha256"
+    for has_changed in (True, False):
+        if has_changed:
+            sums.write_text(re.sub(r"(?m)^\w{64}(?=.*init-bottom)", "0" * 64, sums.read_text()))
+        code, output = machine.apt("install", "--reinstall", *tools)
+        assert (code, "update-initramfs" in output) == (0, has_changed), output
     code, output = machine.apt("purge", "openssi")
     assert code == 0, output
     assert machine.picture() == machine.before
