@@ -97,7 +97,7 @@ def test_a_damaged_one_is_made_again(site: Site, name: str, damage: str) -> None
 
 
 def test_an_upgrade_that_fails_is_followed_by_an_installation(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(_: Lab, names: list[str]) -> None:
+    def fail(lab: Lab, names: list[str], say: object) -> None:
         raise Error(f"no {names}")
 
     monkeypatch.setattr(guest_apt, "upgrade_packages", fail)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import tarfile
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -64,8 +65,11 @@ def connect_mirror(first: Machine, apt_files: Mapping[str, tuple[int, bytes]], s
         say(f"warning: Debian's mirror is not reached: {problem.message} (see /{_SOURCES} there; then apt update)")
 
 
-def upgrade_packages(lab: Lab, names: Sequence[str]) -> None:
-    """Install those of the packages ``names`` again that the first node has: their version need not have changed."""
+def upgrade_packages(lab: Lab, names: Sequence[str], say: Callable[[str], None]) -> None:
+    """Install those of the packages ``names`` again that the first node has: their version need not have changed.
+
+    ``say`` repeats what our packages warn of.
+    """
     first = lab.machines[1]
     # apt would keep a list that is newer than the repository's, and a package of the same size.
     first.output(f"rm -f /var/lib/apt/lists/{HOST}:*_._* /var/cache/apt/archives/*.deb", BOOT_S)
@@ -73,4 +77,6 @@ def upgrade_packages(lab: Lab, names: Sequence[str]) -> None:
     states = first.output(f"dpkg-query -Wf '${{Package}}=${{db:Status-Status}} ' {' '.join(names)}; echo", BOOT_S)
     if installed := [name for name in names if f"{name}=installed" in states.split()]:
         install = f"install --yes --reinstall --allow-downgrades -o Dpkg::Use-Pty=0 {' '.join(installed)}"
-        first.output(f"DEBIAN_FRONTEND=noninteractive {_APT} {install} </dev/null", BOOT_S)
+        output = first.output(f"DEBIAN_FRONTEND=noninteractive {_APT} {install} </dev/null", BOOT_S)
+        for line in re.findall(r"(?m)^(?:openssi[a-z-]*|onall): .*", output):
+            say(f"warning: {line}")

@@ -98,7 +98,7 @@ class SavedClusters:
                 saved_machines.resume_machines(self.lab, source)
             if changed := [name for name, digest in packages.items() if old.get(name) != digest]:
                 with self.show(f"upgrading {', '.join(changed)}", 20):
-                    guest_apt.upgrade_packages(self.lab, changed)
+                    guest_apt.upgrade_packages(self.lab, changed, self.say)
         except Error as problem:
             self.say(f"warning: {source}: {problem.message}; installing the cluster again")
             self.lab.reset()
