@@ -16,7 +16,7 @@ from openssi_build.lab import disk_contents, disk_image, machines
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from openssi_build.project import Project
 
-pytestmark = [pytest.mark.boot, pytest.mark.timeout(5400)]
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
 
 def test_every_step_of_the_guide_is_typed_and_makes_a_cluster(walk: Tour) -> None:

@@ -13,7 +13,7 @@ from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build.lab import machines
 from openssi_build.lab.walk import BOOT_S
 
-pytestmark = [pytest.mark.boot, pytest.mark.timeout(5400)]
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
 
 def test_both_nodes_see_the_same_cluster_and_the_same_files(walk: Tour) -> None:

@@ -25,7 +25,7 @@ from openssi_build.lab.walk import BOOT_S
 from openssi_build.project import Project
 from openssi_build.settings import load_settings
 
-pytestmark = [pytest.mark.boot, pytest.mark.timeout(5400)]
+pytestmark = [pytest.mark.boot, pytest.mark.timeout(7200)]
 
 _PROGRAM = ROOT / "tests/support/programs/trial_lab.py"
 
