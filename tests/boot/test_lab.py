@@ -111,7 +111,8 @@ def test_the_lab_is_installed_once_then_resumed_then_upgraded(
         assert ssh(top, "node2", "tail -n 1 /usr/lib/python3/dist-packages/openssi/commands/clustername.py") == mark
         assert ssh(top, "node1", "apt-get -qq install hello >/dev/null && hello") == "Hello, world!\n"
         assert watch.switch_power(top, 1) == "node1: switched off and on"
-        eventually(lambda: run.run_status(["ssh", "-F", top / "out/lab/ssh_config", "node1", "true"])[0] == 0, "sshd")
+        login = ["ssh", "-F", top / "out/lab/ssh_config", "node1", "true"]
+        eventually(lambda: run.run_status(login, timeout=BOOT_S)[0] == 0, "sshd", patience=BOOT_S, every=2)
     finally:
         watch.stop_trial(top)
 

@@ -104,6 +104,8 @@ def test_an_upgrade_that_fails_is_followed_by_an_installation(site: Site, monkey
     site.publish(openssi="2", linux_image="1")
     assert site.start(upgrade=True) == "installation 2"
     assert "no ['openssi']" in site.warnings[0]
+    site.publish(openssi="1", linux_image="1")
+    assert site.start() == "installation 1"
 
 
 def test_those_unused_for_long_and_those_beyond_the_budget_are_removed(tmp_path: Path) -> None:

@@ -91,18 +91,21 @@ class SavedClusters:
 
     def _resume(self, source: Path, packages: Mapping[str, str]) -> bool:
         """Resume ``source`` and bring it to ``packages``; return False, with an empty lab, if that fails."""
+        is_whole = False
         try:
             old = _read_saved_packages(source)
             os.utime(source)
             with self.show("resuming the saved cluster", 2):
                 saved_machines.resume_machines(self.lab, source)
+            is_whole = True
             if changed := [name for name, digest in packages.items() if old.get(name) != digest]:
                 with self.show(f"upgrading {', '.join(changed)}", 20):
                     guest_apt.upgrade_packages(self.lab, changed, self.say)
         except Error as problem:
             self.say(f"warning: {source}: {problem.message}; installing the cluster again")
             self.lab.reset()
-            shutil.rmtree(source, ignore_errors=True)
+            if not is_whole:  # after a broken package it serves for the next one
+                shutil.rmtree(source, ignore_errors=True)
             return False
         return True
 
