@@ -79,7 +79,7 @@ class PublishedContents:
         self.read: set[str] = set()  # files that were downloaded
         self.numbers: list[int] = []  # of the snapshots that the publisher keeps
         self.signed: list[SignedSnapshot] = []  # oldest first
-        self.revoked: list[int] = []  # the oldest snapshots, if only revoked keys have signed them: they are left out
+        self.revoked: list[int] = []  # snapshots that are left out: see _open_trusted()
         self.files: dict[str, str] = {}  # SHA256 of packages and boot images
         self.sizes: dict[str, int] = {}  # of the files whose size is signed
 
@@ -98,26 +98,27 @@ class PublishedContents:
         self._fetch_unchecked(
             (path for number in numbers for path in self._signature_names(number)), limit=LARGEST_RECORD
         )
-        while len(numbers) > 1 and self._is_revoked(numbers[0]):
-            self.revoked.append(numbers.pop(0))
-            directory = f"{snapshot_records.DIRECTORY}/{self.revoked[-1]}/"
-            # Clients may still request its files, but no trusted record has their names: they may be there, and nothing uses them.
-            self.untrusted |= {path for path in self.listing if path.startswith(directory) or _KEPT.fullmatch(path)}
-        self.signed = [self._open_snapshot(number, numbers[-1]) for number in numbers]
+        self.signed = self._open_trusted(numbers)
+        self.revoked = numbers[: -len(self.signed)]
+        if directories := tuple(f"{snapshot_records.DIRECTORY}/{number}/" for number in self.revoked):
+            # Clients may still request their files, but no trusted record has the names: they may be there, and nothing uses them.
+            self.untrusted = {path for path in self.listing if path.startswith(directories) or _KEPT.fullmatch(path)}
         # A key that is retired, or a publisher that was overtaken, may have signed another one of that number.
         for before, after in pairwise(self.signed):
             if after.record.previous not in ("", before.digest):
                 raise self._changed(before.directory, f"not the one on which snapshot {after.record.number} was built")
 
-    def _is_revoked(self, number: int) -> bool:
-        """Return True if only revoked keys have signed a snapshot: it may be a thief's, whatever its date."""
-        try:
-            self._open_releases(number, self.old_keyring, old=True)
-        except RevokedKeyError:
-            return True
-        except Error:
-            pass  # _open_snapshot() names the defect
-        return False
+    def _open_trusted(self, numbers: Sequence[int]) -> list[SignedSnapshot]:
+        """Return those of the snapshots ``numbers`` that follow the last one that only revoked keys have signed, oldest first.
+
+        That one may be a thief's, whatever its date. It alone names the one before it, and the files that it dropped: so the
+        history begins after it, whoever has signed the earlier ones.
+        """
+        signed = [self._open_snapshot(numbers[-1], numbers[-1])]
+        with contextlib.suppress(RevokedKeyError):
+            for number in reversed(numbers[:-1]):
+                signed.insert(0, self._open_snapshot(number, numbers[-1]))
+        return signed
 
     def check_history(self) -> None:
         """Raise Error if a snapshot is missing that was kept when the newest one was published."""
@@ -246,12 +247,21 @@ class PublishedContents:
             return True
         self._fetch_unchecked(self._signature_names(snapshot_numbers[-1]), limit=LARGEST_RECORD)
         previous = self._read_record(number, self.keyring).previous
-        return previous in ("", self._open_snapshot(snapshot_numbers[-1], number).digest)
+        try:
+            return previous in ("", self._open_snapshot(snapshot_numbers[-1], number).digest)
+        except RevokedKeyError:
+            return True  # the history begins with it
 
     def _open_release(self, number: int, keyring: bytes, old: bool, prefix: str) -> SignedText:
         path = f"{snapshot_records.DIRECTORY}/{number}/{prefix}InRelease"
         self._fetch_unchecked([path], limit=LARGEST_RECORD)
-        return open_signed_text(self._read_signature(path), keyring, f"{self.target.name}: {path}", expired=old)
+        signature, where = self._read_signature(path), f"{self.target.name}: {path}"
+        try:
+            return open_signed_text(signature, keyring, where, expired=old)
+        except Error:
+            if not old:  # only the old keyring knows revoked keys
+                _refuse_revoked(signature, self.old_keyring, where)
+            raise
 
     def _read_record(self, number: int, keyring: bytes) -> Snapshot:
         releases = {"": self._open_release(number, keyring, False, "")}
@@ -430,3 +440,14 @@ class PublishedContents:
             where = f"{self.target.name}: {path}.gpg"
             with contextlib.suppress(RevokedKeyError):
                 open_signed_text(sums, self.old_keyring, where, signature=signature, expired=True)
+
+
+def _refuse_revoked(inrelease: bytes, keyring: bytes, where: str) -> None:
+    """Raise RevokedKeyError, with the remedy, if only revoked keys of ``keyring`` have signed the newest ``inrelease``."""
+    try:
+        open_signed_text(inrelease, keyring, where)
+    except RevokedKeyError as problem:
+        hint = "build and publish where inv keys revoke was run; without out/repo, first pull with openssi.toml and packaging as they were before"
+        raise RevokedKeyError(problem.message, hint=hint) from None
+    except Error:
+        return

@@ -37,8 +37,8 @@ def pull_repository(
     """Replace ``repo`` by the repository of the connected ``target``, unless it descends from that; return the outcome as text.
 
     The newest Release must be signed by a key of ``keyring``, older ones by a key of it or of ``retired``, and every file must
-    follow from them; older snapshots that only revoked keys have signed are left out. Snapshots of ``repo`` that are not
-    there are dropped, by a line for each: `inv build-repo` adds the packages of the checkout again, and nothing else.
+    follow from them; an older snapshot that only revoked keys have signed is left out, with all before it. Snapshots of ``repo``
+    that are not there are dropped, by a line for each: `inv build-repo` adds the packages of the checkout again, and nothing else.
 
     Raises Error and leaves ``repo`` as it was if anything else is there, and if the repository is not the newest state: it must
     descend from ``states``, and its newest Release must be valid, unless ``allowed`` says otherwise.

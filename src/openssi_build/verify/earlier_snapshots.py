@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
 
@@ -36,11 +36,12 @@ def find_snapshot_faults(
     keyring: bytes,
     digests: Digests | None = None,
     now: float | None = None,
+    opened: Callable[[int], None] = lambda _: None,
 ) -> list[str]:
     """Return the missing or changed files of the snapshots ``known_numbers`` that clients may still use.
 
     Their Releases must be signed by keys of the binary ``keyring``, which may have expired since. ``digests`` holds the
-    hashes of files read before.
+    hashes of files read before. ``opened`` is called with the number of each snapshot that is trusted.
     """
     digests = {} if digests is None else digests
     now = time.time() if now is None else now
@@ -50,6 +51,7 @@ def find_snapshot_faults(
     for age, number in enumerate(reversed(known_numbers)):
         try:
             snapshot = read_published_snapshot(tree, number, keyring)
+            opened(number)
             if snapshot.valid_until and snapshot.valid_until < now:
                 continue
             faults += _public_faults(tree, snapshot) if age == 0 else ()
@@ -59,7 +61,7 @@ def find_snapshot_faults(
             }
             requested = pool_digests | dict(_image_files(tree, snapshot, keyring))
         except RevokedKeyError:
-            continue  # clients refuse it
+            break  # clients refuse it, and the history begins after it: inv pull leaves out the earlier ones, too
         except Error as problem:
             faults.append(str(problem))
             continue

@@ -234,9 +234,10 @@ def _check_earlier_snapshots(
     if numbers is None:
         say(f"earlier snapshots: not checked: no {snapshot_records.LIST}, which inv build-repo writes")
         return
-    faults = report.add_faults(earlier_snapshots.find_snapshot_faults(tree, numbers, keyring, report.digests))
-    if numbers and not faults:
-        say(f"snapshots {numbers[0]} to {numbers[-1]}: all files that clients may still request are there")
+    trusted: list[int] = []
+    faults = earlier_snapshots.find_snapshot_faults(tree, numbers, keyring, report.digests, opened=trusted.append)
+    if not report.add_faults(faults) and trusted:
+        say(f"snapshots {min(trusted)} to {max(trusted)}: all files that clients may still request are there")
 
 
 def _find_older_state(tree: PublishedTree, where: str, report: VerifyReport, project: Project) -> Iterator[str]:
@@ -277,9 +278,8 @@ def _check_extras(
         newest = earlier_snapshots.read_published_snapshot(tree, numbers[-1], keys)
     except Error:  # reported already
         return
-    report.faults += extras.find_extra_faults(
-        tree, project.settings.repository, newest, numbers, report.signed_by, keys
-    )
+    kept = [number for number in numbers if number >= newest.oldest]  # a target has dropped ones for a while, too
+    report.faults += extras.find_extra_faults(tree, project.settings.repository, newest, kept, report.signed_by, keys)
     own = isinstance(tree, published_tree.DirectoryTree) and tree.top.resolve() == project.repo.resolve()
     missing = snapshot_records.find_missing_snapshot(numbers, newest)
     if missing and not own:  # from there, inv pull may have left out snapshots of a revoked key
