@@ -18,7 +18,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.publish import tree
 from openssi_build.publish.places import is_repository_path
-from openssi_build.publish.targets.base import Advance, Target
+from openssi_build.publish.targets.base import TOP, Advance, Target
 from openssi_build.publish.tree import TreeItem
 from openssi_build.repository import retention, retired
 from openssi_build.repository.formats.own_stanzas import stanza_files
@@ -44,6 +44,7 @@ class PublishResult:
     doomed: list[str] = field(default_factory=list)
     deleted: list[str] = field(default_factory=list)
     foreign: list[str] = field(default_factory=list)  # not put there by publishing, and left alone
+    closed: list[str] = field(default_factory=list)  # to a web server or to other publishers, and not ours to open
 
     @property
     def size(self) -> int:
@@ -257,6 +258,7 @@ class _Publisher:
     def run(self) -> PublishResult:
         """Make the changes of the plan."""
         plan = self.plan()
+        self._grant_access(plan.own, plan.result.closed)
         self._write_own(plan.own)
         uploads = {item.path: item for item in plan.result.uploads}
         before = [item for item in plan.result.uploads if item.phase != tree.PHASES[-1]]
@@ -267,6 +269,7 @@ class _Publisher:
         for phase, items in tree.group_by_phase(uploads):
             if phase == tree.PHASES[-1]:
                 self._verify(before)
+                self._grant_access(uploads, plan.result.closed)
                 for item in items:
                     self.target.replace(item, plan.public[item.path])
             elif items:
@@ -281,6 +284,22 @@ class _Publisher:
         directories = {f"{parent}/" for path in needed for parent in _parents(path)}
         self._write_own(needed | (directories & plan.own))
         return plan.result
+
+    def _grant_access(self, paths: Iterable[str], closed: list[str]) -> None:
+        """Open ``paths`` and the directories above them; warn of those that stay closed, and append them to ``closed``."""
+        names = {name for path in paths for name in (TOP, path.rstrip("/"), *_parents(path))}
+        new = self.target.grant_access(sorted(names.difference(closed)))
+        closed += new
+        if TOP in new:
+            self.progress.say(
+                f"warning: {self.target.name}: only owner and group may enter its top directory: "
+                "chmod o+rx it, unless the web server is one of them"
+            )
+        if below := [path for path in new if path != TOP]:
+            self.progress.say(
+                f"warning: {self.target.name}: closed to a web server or to other publishers, and this user may not open them: "
+                f"{name_some(below)}; a publish by their owner, as a member of the top directory's group, or by root does"
+            )
 
     def _read_public_inreleases(self) -> dict[str, bytes | None]:
         """Return each InRelease of the target; raises Error if one of them is not of a kept snapshot of this tree."""

@@ -12,6 +12,7 @@ from openssi_build.publish.tree import TreeItem
 
 Advance = Callable[[int], None]
 LOCK = ".publish.lock"
+TOP = "."  # the path of the top directory
 AHEAD = 3600  # seconds by which quick publishes may have dated a file ahead
 LARGEST_RECORD = 64 << 20  # bytes of a record, Release or signature: more than any has
 
@@ -48,6 +49,12 @@ class Target(Protocol):
 
     def directories(self, paths: Sequence[str]) -> set[str]:
         """Return those of ``paths`` at which the target has a directory, without links to one."""
+
+    def grant_access(self, paths: Sequence[str]) -> list[str]:
+        """Open files and directories to readers and other publishers, see TargetPermissions; return those that stay closed.
+
+        Absent ones are ignored. TOP is reported, but left as its administrator has made it.
+        """
 
     def read(self, path: str) -> bytes | None:
         """Return the content of a record, or None if it does not exist; raises Error if it is larger than LARGEST_RECORD."""

@@ -21,7 +21,8 @@ from openssi.core import files
 from openssi.core.digests import hash_stream
 from openssi.core.errors import Error
 from openssi_build.publish import tree
-from openssi_build.publish.targets.base import AHEAD, LOCK, Advance, check_fetched_size, check_record_size
+from openssi_build.publish.targets.base import AHEAD, LOCK, TOP, Advance, check_fetched_size, check_record_size
+from openssi_build.publish.targets.permissions import FileMode, TargetPermissions, closed_lock_error
 from openssi_build.publish.tree import TreeItem
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
@@ -48,8 +49,14 @@ class DirectoryTarget:
         """See Target."""
         with contextlib.ExitStack() as stack:
             with self._named():
-                self.top.mkdir(parents=True, exist_ok=True)
-                stack.enter_context(files.lock_file(self.top / LOCK, timeout=self._wait, waiting=waiting))
+                for directory in reversed((self.top, *self.top.parents)):
+                    if not directory.is_dir():
+                        _make_directory(directory, _read_permissions(directory.parent))
+                try:
+                    stack.enter_context(files.lock_file(self.top / LOCK, timeout=self._wait, waiting=waiting))
+                except PermissionError as problem:
+                    raise closed_lock_error(self.name, str(self.top)) from problem
+            self.grant_access([LOCK])
             yield
 
     def listing(self) -> dict[str, int]:
@@ -62,6 +69,56 @@ class DirectoryTarget:
         """See Target."""
         with self._named():
             return {path for path in paths if stat.S_ISDIR(_mode(self.top / path))}
+
+    def grant_access(self, paths: Sequence[str]) -> list[str]:
+        """See Target. TOP is opened if an earlier release has made it."""
+        closed = []
+        with self._named():
+            if TOP in paths and self._has_own_top(paths):
+                with contextlib.suppress(PermissionError):
+                    self.top.chmod(stat.S_IMODE(self.top.stat().st_mode) | 0o755)
+            permissions = _read_permissions(self.top)
+            for path in paths:
+                try:
+                    present = _file_mode(os.lstat(f"{self.top}/{path}"))
+                except (FileNotFoundError, NotADirectoryError):
+                    continue
+                except PermissionError:  # below a closed one
+                    closed.append(path)
+                    continue
+                if permissions.derive_mode(path, present) != present and not self._change_mode(path, permissions):
+                    closed.append(path)
+        return closed
+
+    def _has_own_top(self, paths: Sequence[str]) -> bool:
+        """Return True if the top was made as ``dists`` was, by a user with a strict umask, and has nothing but ``paths``."""
+        top = self.top.stat()
+        if top.st_mode & (stat.S_IXOTH | stat.S_ISGID) or not (self.top / "dists").is_dir():
+            return False
+        below = (self.top / "dists").lstat()
+        names = {path.name for path in self.top.iterdir() if not path.name.startswith(".publish.")}
+        return (top.st_uid, _file_mode(top)) == (below.st_uid, _file_mode(below)) and names.issubset(paths)
+
+    def _change_mode(self, path: str, permissions: TargetPermissions) -> bool:
+        """Give ``path`` its ``permissions``; return False if that is not for us to do."""
+        if path == TOP:
+            return False
+        with self._above(path) as target, contextlib.ExitStack() as stack:
+            descriptor = os.open(target, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
+            stack.callback(os.close, descriptor)
+            present = _file_mode(os.fstat(descriptor))
+            derived = permissions.derive_mode(path, present)
+            opened = Path(f"/proc/self/fd/{descriptor}")
+            with contextlib.suppress(PermissionError):
+                if derived.group != present.group:
+                    os.chown(opened, -1, derived.group)
+                if derived.mode != present.mode:
+                    opened.chmod(stat.S_IMODE(derived.mode))
+                return True
+            with contextlib.suppress(PermissionError):  # we are not in that group: at least readers are served
+                if path != LOCK:
+                    opened.chmod(stat.S_IMODE(present.mode | derived.mode & 0o555))
+        return False
 
     def read(self, path: str) -> bytes | None:
         """See Target."""
@@ -144,9 +201,8 @@ class DirectoryTarget:
             stack.callback(os.close, directory)
             *parts, name = path.split("/")
             for part in parts:
-                if make:
-                    with contextlib.suppress(FileExistsError):
-                        os.mkdir(part, dir_fd=directory)
+                if make and not os.path.lexists(below := f"/proc/self/fd/{directory}/{part}"):
+                    _make_directory(Path(below), _read_permissions(self.top))
                 directory = os.open(part, _DIRECTORY | os.O_NOFOLLOW, dir_fd=directory)
                 stack.callback(os.close, directory)
             yield Path(f"/proc/self/fd/{directory}", name)  # proc(5): the directory itself, whatever its name is now
@@ -187,6 +243,27 @@ def _mode(path: Path) -> int:
         return path.lstat().st_mode
     except (FileNotFoundError, NotADirectoryError):
         return 0
+
+
+def _file_mode(status: os.stat_result) -> FileMode:
+    return FileMode(status.st_mode, status.st_gid)
+
+
+def _read_permissions(top: Path) -> TargetPermissions:
+    has_acl = False
+    with contextlib.suppress(OSError):  # a filesystem without extended attributes
+        has_acl = any(name.startswith("system.posix_acl_") for name in os.listxattr(top))
+    return TargetPermissions(_file_mode(top.stat()), has_acl)
+
+
+def _make_directory(path: Path, permissions: TargetPermissions) -> None:
+    """Make a directory as if we had the umask of ``permissions``, unless somebody else is quicker."""
+    before = os.umask(permissions.umask)
+    try:
+        with contextlib.suppress(FileExistsError):
+            path.mkdir(0o775)
+    finally:
+        os.umask(before)
 
 
 def _copy(source: Path, target: Path) -> None:

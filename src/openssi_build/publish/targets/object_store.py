@@ -206,6 +206,10 @@ class ObjectStoreTarget:
         """See Target."""
         return set()
 
+    def grant_access(self, paths: Sequence[str]) -> list[str]:
+        """See Target. The policy of the bucket decides."""
+        return []
+
     def read(self, path: str) -> bytes | None:
         """See Target."""
         with self._named(path):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shlex
 import shutil
+import stat
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -19,10 +21,12 @@ from openssi_build.publish.targets.base import (
     AHEAD,
     LARGEST_RECORD,
     LOCK,
+    TOP,
     Advance,
     check_fetched_size,
     check_record_size,
 )
+from openssi_build.publish.targets.permissions import FileMode, TargetPermissions, closed_lock_error
 from openssi_build.publish.tree import TreeItem
 
 _BATCH = 32 << 20  # bytes of one rsync: the progress moves by as much
@@ -45,6 +49,18 @@ for path; do
     fi
 done
 exit ${status:-0}
+"""
+# Takes threes of words: a path, its new group or "-", its new mode; prints the paths that it cannot change. It changes the file that
+# it has opened, and only if the kernel names that by the same path: no link leads elsewhere.
+_CHANGE_MODES = """
+top=$(env pwd -P); top=${top%/}
+while test $# -gt 0; do
+    {
+        test "$(readlink /proc/self/fd/8)" = "$top/$1" &&
+        { test "$2" = - || chgrp "+$2" /proc/self/fd/8; } && chmod "$3" /proc/self/fd/8
+    } 8<"$1" || printf '%s\\0' "$1"
+    shift 3
+done
 """
 
 
@@ -85,6 +101,7 @@ class SshTarget:
             self._words += ["-o", f"UserKnownHostsFile={_quote_option(table.known_hosts)}"]
         self._env = {name: os.environ[name] for name in ("SSH_AUTH_SOCK",) if name in os.environ}
         self._control = Path()
+        self._permissions: TargetPermissions | None = None
 
     def __enter__(self) -> SshTarget:
         # A socket path has at most 107 bytes.
@@ -134,11 +151,27 @@ class SshTarget:
 
     def _shell(self, script: str, *, input: bytes | None = None) -> bytes:
         """Return the output of ``script``, run by the remote shell in the top directory of the target (status 44: absent)."""
-        argv = [*self._ssh(), "--", self._host, f"cd {shlex.quote(self._path)} 2>/dev/null || exit 44; {script}"]
+        return self._shell_at_home(f"cd {shlex.quote(self._path)} 2>/dev/null || exit 44; {script}", input=input)
+
+    def _shell_at_home(self, script: str, *, input: bytes | None = None) -> bytes:
         try:
-            return run.output(argv, input=input, env=self._env, timeout=_TIMEOUT)
+            return run.output([*self._ssh(), "--", self._host, script], input=input, env=self._env, timeout=_TIMEOUT)
         except CommandError as problem:
             raise self._failed(problem) from problem
+
+    def _read_permissions(self) -> TargetPermissions:
+        """Return the permissions of the top directory; while there is none, those of the nearest one above."""
+        if self._permissions is None:
+            script = (
+                f'd={shlex.quote(self._path)}; while ! test -d "$d" && test "$d" != .; do d=$(dirname "$d"); done; '
+                'stat -c "%f %g" "$d/" && ls -ld "$d/"'
+            )
+            answer = self._shell_at_home(script).decode(errors="replace")
+            match = re.match(r"([0-9a-f]+) ([0-9]+)\n.{10}(.)", answer)
+            if not match:
+                raise Error(f"{self.name}: {self._host}: stat prints {answer[:60]!r}", hint="it needs GNU coreutils")
+            self._permissions = TargetPermissions(FileMode(int(match[1], 16), int(match[2])), match[3] == "+")
+        return self._permissions
 
     def _failed(self, problem: CommandError) -> Error:
         lines = [line for line in problem.stderr.splitlines() if line.strip()]
@@ -160,8 +193,9 @@ class SshTarget:
         path = shlex.quote(self._path)
         holder = shlex.quote(files.describe_holder())
         script = (
-            f"umask 022; mkdir -p {path} && cd {path} && "
+            f"umask {self._read_permissions().umask:03o}; mkdir -p {path} && cd {path} || exit 46; umask 077; "
             f'if test -L {LOCK} || {{ test -e {LOCK} && ! test -f {LOCK}; }}; then echo "{LOCK}: expected a file"; exit 46; fi; '
+            f"if ! test -w {LOCK} && {{ test -e {LOCK} || ! test -w .; }}; then echo closed; exit 46; fi; "
             f"exec 9<>{LOCK} && "  # a pipe that is put there now does not block this, unlike >>
             f'{{ flock -n 9 || {{ echo "waiting $(cat {LOCK})"; flock -w {self._wait:g} 9; }} || {{ echo "held $(cat {LOCK})"; exit 45; }}; }} && '
             # A link may have replaced the file by now.
@@ -177,6 +211,8 @@ class SshTarget:
             os.close(reading)
             try:
                 self._await_lock(process, log, waiting)
+                self._permissions = None  # the top may be new
+                self.grant_access([LOCK])
                 yield
                 if process.poll() is not None:
                     raise Error(
@@ -198,6 +234,8 @@ class SshTarget:
             lines = log.read_text(errors="replace").splitlines()
             if "locked" in lines:
                 return
+            if "closed" in lines:
+                raise closed_lock_error(f"{self.name}: {self._host}", self._path)
             for line in lines:
                 if line.startswith("waiting ") and not reported:
                     waiting(line.removeprefix("waiting "))
@@ -213,7 +251,9 @@ class SshTarget:
     def listing(self) -> dict[str, int]:
         """See Target."""
         try:
-            output = self._shell(rf"find . -name '.?*' {_ELSEWHERE} -prune -o \! -type d -printf '%s %P\0'")
+            # rsync closes its directory of partial files to other users.
+            hidden = rf"\( -name .rsync-partial -o -name '.?*' {_ELSEWHERE} \)"
+            output = self._shell(rf"find . {hidden} -prune -o \! -type d -printf '%s %P\0'")
         except Error as problem:
             if isinstance(problem.__cause__, CommandError) and problem.__cause__.status == 44:
                 return {}
@@ -226,13 +266,49 @@ class SshTarget:
         script = (
             'xargs -0 -r sh -c \'for f; do if test -d "$f" && ! test -L "$f"; then printf "%s\\0" "$f"; fi; done\' sh'
         )
-        names = b"".join(os.fsencode(path) + b"\0" for path in paths)
+        names = _join_names(paths)
         try:
             return {os.fsdecode(path) for path in self._shell(script, input=names).split(b"\0") if path}
         except Error as problem:
             if isinstance(problem.__cause__, CommandError) and problem.__cause__.status == 44:
                 return set()
             raise
+
+    def grant_access(self, paths: Sequence[str]) -> list[str]:
+        """See Target."""
+        if not paths:
+            return []
+        permissions = self._read_permissions()
+        # stat fails for absent files; xargs then ends with 123.
+        script = r"xargs -0 -r stat --printf '%f %g %n\0' -- 2>/dev/null || test $? = 123"
+        output = os.fsdecode(self._shell(script, input=_join_names(paths)))
+        requested = set(paths)
+        changes: dict[str, tuple[FileMode, FileMode]] = {}
+        for mode, group, path in re.findall(r"([0-9a-f]+) ([0-9]+) ([^\0]+)\0", output):
+            present = FileMode(int(mode, 16), int(group))
+            if path in requested and (derived := permissions.derive_mode(path, present)) != present:
+                changes[path] = present, derived
+        top = [TOP] if changes.pop(TOP, None) else []
+        closed = self._change_modes(changes)
+        # We may not be in that group: at least readers are served.
+        self._change_modes({
+            path: (present, present._replace(mode=present.mode | derived.mode & 0o555))
+            for path, (present, derived) in changes.items()
+            if path in closed and path != LOCK and derived.group != present.group
+        })  # fmt: skip
+        return top + [path for path in changes if path in closed]
+
+    def _change_modes(self, changes: Mapping[str, tuple[FileMode, FileMode]]) -> set[str]:
+        """Change paths from the first mode to the second; return those that this user may not change."""
+        words = [
+            word
+            for path, (old, new) in changes.items()
+            for word in (path, "-" if new.group == old.group else str(new.group), f"{stat.S_IMODE(new.mode):o}")
+        ]
+        if not words:
+            return set()
+        script = f"xargs -0 -x -n 90 sh -c {shlex.quote(_CHANGE_MODES)} sh"
+        return set(os.fsdecode(self._shell(script, input=_join_names(words))).split("\0"))
 
     def read(self, path: str) -> bytes | None:
         """See Target."""
@@ -261,9 +337,10 @@ class SshTarget:
 
     def _put(self, items: Sequence[TreeItem], advance: Advance) -> None:
         top = Path(str(items[0].source).removesuffix(items[0].path))
-        names = b"".join(os.fsencode(item.path) + b"\0" for item in items)
-        options = ["--ignore-times", "--links", "--times", "--omit-dir-times", "--chmod=D755,F644"]
-        options += ["--partial-dir=.rsync-partial"]
+        names = _join_names(item.path for item in items)
+        options = ["--ignore-times", "--links", "--times", "--omit-dir-times", "--chmod=D775,F644"]
+        # Without --perms the umask there decides, and rsync leaves the directories of other users alone.
+        options += [f"--rsync-path=umask {self._read_permissions().umask:03o}; rsync", "--partial-dir=.rsync-partial"]
         self._rsync([*options, "--from0", "--files-from=-", "--", f"{top}/", self._remote_top()], names)
         advance(sum(item.size for item in items))
 
@@ -301,7 +378,7 @@ class SshTarget:
         """See Target."""
         if not items:
             return {}
-        names = b"".join(os.fsencode(item.path) + b"\0" for item in items)
+        names = _join_names(item.path for item in items)
         script = (
             'xargs -0 -r sh -c \'for f; do if test -L "$f"; then d=$(readlink -n -- "$f" | sha256sum); '
             'elif test -f "$f"; then d=$(sha256sum <"$f"); else continue; fi; printf "%s %s\\0" "${d%% *}" "$f"; done\' sh'
@@ -311,7 +388,7 @@ class SshTarget:
 
     def fetch(self, sizes: Mapping[str, int], destination: Path, advance: Advance) -> None:
         """See Target."""
-        names = b"".join(os.fsencode(path) + b"\0" for path in sizes)
+        names = _join_names(sizes)
         # Without --links, nobody there can lead our rsync out of the destination.
         words = ["--times", "--from0", "--files-from=-", "--", self._remote_top(), f"{destination}/"]
         self._rsync(words, names, largest=max(sizes.values(), default=0))
@@ -337,9 +414,13 @@ class SshTarget:
             self._run_in_directories("rmdir", paths)
 
     def _run_in_directories(self, words: str, paths: Iterable[str]) -> None:
-        names = b"".join(os.fsencode(path) + b"\0" for path in paths)
+        names = _join_names(paths)
         if names:
             self._shell(f"xargs -0 -r sh -c {shlex.quote(_IN_DIRECTORY)} sh {shlex.quote(words)}", input=names)
+
+
+def _join_names(names: Iterable[str]) -> bytes:
+    return b"".join(os.fsencode(name) + b"\0" for name in names)
 
 
 def _quote_option(path: Path) -> str:
