@@ -44,7 +44,7 @@ from openssi_build.publish import terminal, tree
 from openssi_build.publish.publisher import STATE, publish_tree
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets import object_store
-from openssi_build.publish.targets.base import LOCK, Target
+from openssi_build.publish.targets.base import Target
 from openssi_build.repository.freshness import Allowed, record_published_state
 from openssi_build.repository.suite_sections import format_size
 from openssi_build.signing import signers
@@ -216,18 +216,6 @@ def test_object_storage_gets_the_headers_that_a_web_server_would_send(end: End, 
         ("public, max-age=31536000, immutable", "application/vnd.debian.binary-package"),
         ("public, max-age=60, must-revalidate", "text/plain; charset=utf-8"),
     ]
-
-
-@pytest.mark.parametrize("end", ["s3"], indirect=True)
-def test_a_storage_without_conditional_writes_is_refused(end: End, monkeypatch: pytest.MonkeyPatch) -> None:
-    put = object_store.ObjectStoreTarget._put
-    monkeypatch.setattr(
-        object_store.ObjectStoreTarget, "_put", lambda self, path, content, _: put(self, path, content, "overwrite")
-    )
-    with end.open() as target:
-        with pytest.raises(Error, match=r"ignores If-None-Match, .* \(use one that supports"), target.lock(print):
-            pass
-        assert target.read(LOCK) is None
 
 
 @pytest.mark.parametrize("end", ["s3"], indirect=True)

@@ -36,10 +36,13 @@ _RENEW = 20  # seconds between two renewals of the lock
 _STALE = 120  # seconds without a renewal after which the lock may be taken over
 _REQUEST = 60  # seconds that a request for a small object may take
 _TRANSFER = 3600  # seconds that the upload or download of a file may take
+_REFUSALS = 4  # of a lock that nobody has, in a row: then it was no other publisher's short turn
 _LIMIT = 5000 << 20  # the biggest upload by one request: 5000 MiB to Azure, 5 GiB to Amazon
 
 # The reason why a request got no response; obstore puts it into its debug output alone.
 _REASON = re.compile(r'(?:message|error): "([^"]+)"|InvalidCertificate\(\s*(\w+)|kind: (TimedOut)')
+# An answer by which a server refuses a request as such; 412 and 409 say that its condition does not hold.
+_REFUSAL = re.compile(r"status code: ((?:400|403|405|501) [A-Za-z ]+)")
 
 
 class ObjectStoreTarget:
@@ -101,35 +104,68 @@ class ObjectStoreTarget:
     def _take_lock(self, waiting: Callable[[str], None]) -> UpdateVersion:
         end = time.monotonic() + self._table.wait_s
         reported = False
+        refusals = 0
         while True:
             if version := self._write_lock("create"):
-                self._require_conditions()
-                return version
+                return self._require_conditions(version)
             holder, meta = self._lock_holder()
-            stale = meta and self._server_time() - meta["last_modified"].timestamp() > _STALE
-            if meta and stale and (version := self._write_lock(_version(meta))):
-                return version
-            if not reported:
+            refusals = 0 if meta else refusals + 1
+            if refusals == _REFUSALS:
+                raise self._unfit("refuses If-None-Match for an object that does not exist")
+            if meta and self._server_time() - meta["last_modified"].timestamp() > _STALE:
+                if version := self._write_lock(_version(meta)):
+                    return self._require_conditions(version)
+                if self._lock_holder() == (holder, meta):
+                    raise self._unfit("refuses If-Match for an object that has not changed")
+            if meta and not reported:
                 waiting(holder)
                 reported = True
-            if time.monotonic() >= end:
+            if meta and time.monotonic() >= end:
                 raise Error(f"{self.name}: locked by {holder}", hint="wait for it to end, or end it")
             time.sleep(0.5)
 
-    def _require_conditions(self) -> None:
-        """Raise Error if the storage ignores conditions on writes: then every publisher would believe to have the lock."""
-        if self._put(LOCK, b"", "create"):
-            self.delete([LOCK])
-            raise Error(
-                f"{self.name}: the storage ignores If-None-Match, so that publishers cannot exclude each other",
-                hint="use one that supports conditional writes",
-            )
+    def _require_conditions(self, first: UpdateVersion) -> UpdateVersion:
+        """Try both conditions on our lock, of version ``first``, where they hold and where they do not; return its new version.
+
+        Raises Error, and gives the lock up, unless the storage obeys them: each publisher would believe to have the lock, or fail
+        after its upload.
+        """
+        try:
+            if self._write_lock("create"):
+                raise self._unfit("ignores If-None-Match")
+            _, meta = self._lock_holder()  # as replace() does: a server may name a version otherwise when it is read
+            version = self._write_lock(_version(meta) if meta else first)
+            if version is None:
+                raise self._unfit("refuses If-Match for an object that has not changed")
+            if self._write_lock(first):
+                raise self._unfit("ignores If-Match")
+        except Error:
+            with contextlib.suppress(Error):
+                self.delete([LOCK])
+            raise
+        return version
+
+    def _unfit(self, defect: str) -> Error:
+        return Error(
+            f"{self.name}: the storage {defect}, so that publishers cannot exclude each other",
+            hint="use one that supports conditional writes, or publish to a directory or over ssh; nothing was uploaded",
+        )
 
     def _write_lock(self, mode: PutMode) -> UpdateVersion | None:
         """Write the lock; return its version, or None if the condition ``mode`` does not hold."""
         text = f"{os.uname().nodename} pid {os.getpid()} {time.time_ns()}"
-        if result := self._put(LOCK, json.dumps({"holder": text}).encode(), mode):
-            return _version(result)
+        try:
+            if result := self._put(LOCK, json.dumps({"holder": text}).encode(), mode):
+                return _version(result)
+        except Error as problem:
+            if not (refusal := _REFUSAL.search(problem.message)):
+                raise
+            try:
+                self._put(_CLOCK, b"", "overwrite")
+            except Error:
+                raise problem from None  # it takes no write at all
+            header = "If-None-Match" if mode == "create" else "If-Match"
+            raise self._unfit(f"answers {refusal[1]} to a write with {header}") from problem
         # The response to our own first attempt may have been lost.
         holder, meta = self._lock_holder()
         return _version(meta) if meta and holder == text else None
