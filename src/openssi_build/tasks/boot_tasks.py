@@ -70,7 +70,10 @@ def verify_netboot(
     netboot_images.verify_netboot_images(project, directory, keyring, as_json=json)
 
 
-@task(help={"interface": "the interface with the machines; it must have an address", "table": "a clustertab"})
+@task(
+    word="interface",
+    help={"interface": "the interface with the machines; it must have an address", "table": "a clustertab"},
+)
 def serve_netboot(project: Project, interface: str, table: Path | None = None) -> None:
     """Serve out/netboot by DHCP, TFTP and HTTP, as root."""
     from openssi_build.boot import netboot_server
@@ -80,6 +83,7 @@ def serve_netboot(project: Project, interface: str, table: Path | None = None) -
 
 @task(
     word="card",
+    former=("wanted", "w"),
     help={
         "card": "an id (8086:100e), a name or a line of lspci; without one, lspci -nn, lsusb or dmesg is read from stdin",
         "json": "as JSON",
@@ -94,6 +98,7 @@ def nics(project: Project, card: str = "", json: bool = False) -> None:
 
 @task(
     word="pattern",
+    former=("wanted", "w"),
     help={
         "pattern": "an id (8086:100e), a name or a pattern",
         "kernel": "of kernels/NAME.toml",

@@ -44,6 +44,7 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
 
     word = ""
     several = False  # all words up to the next flag
+    former: tuple[str, ...] = ()  # names that an earlier release had for ``word``
 
     def check_flags(self, flags: Mapping[str, Any]) -> None:
         """End the program with one line and status 2 if ``flags`` lack one that is required."""
@@ -73,8 +74,9 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
         for argument in arguments:
             argument.positional = False
             argument.names = tuple(name for name in argument.names if name not in _OF_INV)
-            if argument.name == self.word:
-                argument.help = f"{argument.help}; may be given without --{argument.name}"
+            if argument.names[0] == self.word:
+                argument.names += self.former
+                argument.help = f"{argument.help}; may be given without --{self.word}"
         return arguments
 
 
@@ -112,12 +114,13 @@ def _required_parameters(body: Callable[..., None]) -> list[str]:
 
 
 def task(
-    *, word: str = "", several: bool = False, help: Mapping[str, str] | None = None
+    *, word: str = "", several: bool = False, former: tuple[str, ...] = (), help: Mapping[str, str] | None = None
 ) -> Callable[[Callable[..., None]], Any]:
     """Make a task of a function whose first parameter is the Project; ``help`` explains each other parameter.
 
-    The flag ``word`` may be given without its name, and with ``several`` more than once: its value is a list. The value of a
-    flag for a ``Path | None`` is a path, None where it is not given or empty.
+    The flag ``word`` may be given without its name, and with ``several`` more than once: its value is a list. It also has
+    the ``former`` names. The value of a flag for a ``Path | None`` is a path, None where it is not given or empty. A new
+    parameter goes last: invoke gives out the short flags in their order.
 
     An Error is printed as one line on stderr, exit status 1; a flag that is required and missing is status 2.
     """
@@ -143,7 +146,7 @@ def task(
                 body(project, **flags)
 
         new_task: Any = tasks.task(guarded, klass=WordTask, help=dict(texts), iterable=[word] if several else [])
-        new_task.word, new_task.several = word, several
+        new_task.word, new_task.several, new_task.former = word, several, former
         return new_task
 
     return decorate

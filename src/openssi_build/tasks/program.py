@@ -6,6 +6,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import zip_longest
 
 from invoke.exceptions import ParseError
 from invoke.parser.argument import Argument
@@ -107,13 +108,15 @@ def with_flags(argv: Sequence[str], tasks: Mapping[str, Task]) -> list[str]:  # 
     flags: Mapping[str, Argument] = {}
     flag: Argument | None = None  # whose value comes next
     after_flag = False
-    for token in argv:
+    for token, following in zip_longest(argv, argv[1:], fillvalue=""):
         if flag and flag.takes_value:
             flag = None
+        elif re.match(r"-v [0-9]", f"{token} {following}") and "--version" in flags:  # qualify -v 6.12.48-1
+            token, flag = "--version", flags["--version"]
         elif token.startswith("-"):
             name, has_value, _ = token.partition("=")
             flag, after_flag = flags.get(name), True
-            if task and not task.several and flag and flag.name == task.word:
+            if task and not task.several and flag and flag.names[0] == task.word:
                 task = None
             flag = None if has_value else flag
         elif task and not (after_flag and token in tasks):
