@@ -188,3 +188,24 @@ def test_a_usage_error_is_one_line_with_status_2(inv: Inv, words: list[str], err
     assert (code, out) == (2, "")
     (line,) = err.splitlines()
     assert line.startswith(f"error: {error}")
+
+
+@pytest.mark.parametrize(
+    ("line", "flag", "value"),
+    [
+        ("nics --wanted e1000", "card", "e1000"),
+        ("nic-drivers -w e1000", "pattern", "e1000"),
+        ("serve-netboot eth1", "interface", "eth1"),
+        ("pull site", "from_", "site"),
+        ("qualify -v 6.12.48-1", "version", "6.12.48-1"),
+        ("qualify -v", "version", ""),
+    ],
+)
+def test_a_line_of_the_first_release_sets_the_same_flag(line: str, flag: str, value: str) -> None:
+    inv = InvProgram(name="inv", binary="inv")
+    inv.create_config()
+    inv.parse_core(["inv", "--search-root", str(ROOT), *line.split()])
+    inv.parse_collection()
+    inv.parse_tasks()
+    assert [call.as_kwargs[flag] for call in inv.tasks] == [value]
+    assert inv.args["verbose"].value == (line == "qualify -v")

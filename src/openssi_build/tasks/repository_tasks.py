@@ -242,6 +242,7 @@ def withdraw(
 
 
 @task(
+    word="to",
     help={
         "to": f"name of a [[publish]] table, or an address: {ADDRESSES}",
         "dry_run": DRY_RUN_HELP,
@@ -250,7 +251,7 @@ def withdraw(
         "older": "publish a repository that does not descend from the last published state",
         "expired": "publish a Release that has expired, which clients refuse",
         "future": "publish a Release of the future, or one older than that of the target, which was of the future",
-    }
+    },
 )
 def publish(
     project: Project,
@@ -280,12 +281,13 @@ def publish(
 
 
 @task(
+    word="from",
     help={
         "from_": f"name of a [[publish]] table, or an address: {ADDRESSES}",
         "older": "take a repository that is older than the last published state, or none",
         "expired": "take a repository whose Release has expired: it may be an old copy",
         "future": "take a repository whose Release is dated in the future: the clock of its publisher was wrong",
-    }
+    },
 )
 def pull(project: Project, from_: str, older: bool = False, expired: bool = False, future: bool = False) -> None:
     """Download the published repository into out/repo.
