@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 from collections.abc import Sequence
+from itertools import zip_longest
 
 from openssi.cluster import configuration, node_sets, parallel_commands, remote_commands
 from openssi.cluster.remote_commands import UNREACHED, NodeResult
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, command_words, make_parser
+from openssi.core.errors import Error
 
 
 def _parser() -> Parser:
@@ -22,7 +25,7 @@ def _parser() -> Parser:
         epilog="exit status: 0, or the number of the first node where the command failed",
     )
     add_node_sets(parser)
-    parser.add_argument("--others", action="store_true", help="not on this node")
+    parser.add_argument("--others", action="store_true", help="not on this node; so is -x without a set of nodes")
     parser.add_argument(
         "-b", "--fold", action="store_true", help="print at the end, nodes with the same output together"
     )
@@ -32,10 +35,33 @@ def _parser() -> Parser:
     return parser
 
 
+def _spell_others(parser: Parser, argv: Sequence[str]) -> list[str]:
+    """Return ``argv`` with --others for each -x before the command that no set of nodes follows."""
+    words: list[str] = []
+    for word, following in zip_longest(argv, argv[1:], fillvalue=""):
+        bundle = re.fullmatch(r"-p?x=?(.*)", word)  # -p is ignored
+        if bundle and not parser.parse_known_args(words)[0].command and not _is_node_set(bundle[1] or following):
+            words += ["--others", f"-{bundle[1]}"] if bundle[1] else ["--others"]
+        else:
+            words.append(word)
+    return words
+
+
+def _is_node_set(word: str) -> bool:
+    """Return True if ``word`` is a set of this cluster's nodes, or a wrong one that is no command either, such as 99."""
+    if re.fullmatch(r"[0-9][-0-9./]*|node[0-9]+|[^/]*[@,][^/]*", word):
+        return True
+    cluster = configuration.load_cluster(root_directory())
+    try:
+        return bool(node_sets.find_nodes(cluster, word))
+    except Error:
+        return False
+
+
 def main(argv: Sequence[str]) -> int:
     """Run the command on the nodes; return 0 when it succeeded on all, else the lowest node on which it failed."""
     parser = _parser()
-    options = parser.parse_args(argv)
+    options = parser.parse_args(_spell_others(parser, argv))
     words = command_words(parser, options.command)
     cluster = configuration.load_cluster(root_directory())
     living_numbers = node_sets.living_nodes(cluster)

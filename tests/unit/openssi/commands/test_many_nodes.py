@@ -89,6 +89,34 @@ def test_onall_folds_on_request_and_names_the_first_failure(
     assert json.loads(capfd.readouterr().out) == [{"number": 1, "status": 0, "output": "here\n", "errors": ""}]
 
 
+@pytest.mark.parametrize(
+    ("line", "output"),
+    [
+        ("-x echo", "2: \n"),
+        ("-x echo echo", "2: echo\n"),
+        ("-x /bin/echo 1", "2: 1\n"),
+        ("-t 600 -x -- echo a", "2: a\n"),
+        ("-pxt600 echo a", "2: a\n"),
+        ("-x earth echo -x a", "1: -x a\n"),
+        ("-x2 echo a", "1: a\n"),
+        ("-x 3 -x echo a", "2: a\n"),
+    ],
+)
+def test_x_of_onall_excludes_the_set_of_nodes_that_follows_it_and_else_this_node(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], line: str, output: str
+) -> None:
+    assert invoke(monkeypatch, onall, *line.split()) == 0
+    assert capfd.readouterr().out == output
+
+
+@pytest.mark.parametrize("nodes", ["2-4", "node4", "earth,mars", "@dwon"])
+def test_a_wrong_set_after_x_is_not_run_as_a_command(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], nodes: str
+) -> None:
+    assert invoke(monkeypatch, onall, "-x", nodes, "echo") == 1
+    assert capfd.readouterr().err.startswith("command: error: node")
+
+
 def test_a_line_is_passed_on_before_the_command_ends(tree: Path, tmp_path: Path) -> None:
     heard = tmp_path / "heard"
     # node 2 ends only when somebody has heard node 1
