@@ -23,9 +23,9 @@ from openssi_build.publish.publisher import PublishProgress, PublishResult, name
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets import registry
 from openssi_build.publish.targets.base import Advance
-from openssi_build.repository import freshness
+from openssi_build.repository import freshness, web_page
 from openssi_build.repository.freshness import NOTHING, Allowed, PublishedState
-from openssi_build.repository.snapshots import read_newest_snapshot
+from openssi_build.repository.snapshots import read_newest_snapshot, read_snapshot
 from openssi_build.repository.suite_sections import format_size
 from openssi_build.repository.writer import RepositoryWriter
 from openssi_build.settings import PublishSettings
@@ -87,6 +87,8 @@ def publish_to_target(
             dry_run=dry_run, older_date=allowed.future, progress=progress,
         )  # fmt: skip
     for line in _report_lines(result, table.to, dry_run, time.monotonic() - start):
+        progress.say(line)
+    for line in [] if dry_run else _list_reminders(project.repo, result.snapshot):
         progress.say(line)
     if table in project.settings.publish and not dry_run:
         release = read_source_version(project.sources).version
@@ -160,6 +162,21 @@ def _report_lines(result: PublishResult, to: str, dry_run: bool, seconds: float)
     ]
     if result.foreign:
         lines.append(f"left alone: {len(result.foreign)} not put there by inv publish: {name_some(result.foreign)}")
+    return lines
+
+
+def _list_reminders(repo: Path, number: int) -> list[str]:
+    """Return what stands between clients and the snapshot ``number`` of ``repo``, now or later."""
+    lines = []
+    with contextlib.suppress(FileNotFoundError):
+        if "Enabled: no" in (repo / web_page.SOURCES).read_text().splitlines():
+            lines.append(
+                f"warning: the published {web_page.SOURCES} is disabled, for it lacks the repository's address: "
+                "set uri in [repository] of openssi.toml, then inv build-repo and inv publish"
+            )
+    if valid_until := read_snapshot(repo, number).valid_until:
+        day = time.strftime("%F %H:%M UTC", time.gmtime(valid_until))
+        lines.append(f"its Release expires on {day}: before that, inv renew signs it again, and inv publish uploads it")
     return lines
 
 
