@@ -19,6 +19,7 @@ from openssi.core.templates import open_templates
 from openssi.netboot.media import KINDS
 from openssi.netboot.tftp_tree import IMAGES
 from openssi_build.boot.provenance import Provenance, sbom_namespace
+from openssi_build.client_files import KEYRING
 from openssi_build.repository import image_versions
 from openssi_build.signing.signed_text import open_signed_text
 from openssi_build.signing.signers import GpgSigner
@@ -150,12 +151,15 @@ def _is_named_by_content(name: str, path: Path) -> bool:
 
 
 def render_netboot_page(directory: Path, names: Sequence[str], provenance: Provenance) -> str:
-    """Return the page that explains which medium is for which machine."""
+    """Return the page that explains which medium is for which machine, and how to check it."""
+    place = f"{image_versions.images_directory(provenance.repository, provenance.architecture)}/VERSION/images/"
     return (
         open_templates(_TEMPLATES, html=True)
         .get_template("netboot.html.j2")
         .render(
             label=provenance.repository.label,
+            top="../" * place.count("/"),  # of the repository in which the page is published
+            keyring=Path(KEYRING).name,
             suite=provenance.repository.suite,
             architecture=provenance.architecture,
             platform=architecture_named(provenance.architecture),
