@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from openssi_build.repository import web_page
+from openssi_build.repository import package_texts, web_page
 
 DIRECTORIES = ("dists", "pool", "snapshots", "kernels", "by-hash")
 _BELOW = tuple(f"{directory}/" for directory in DIRECTORIES)
@@ -24,7 +24,8 @@ _UNFINISHED = re.compile(
 
 def is_repository_path(path: str) -> bool:
     """Return True if ``path``, of a file or of a directory with ``/`` at its end, is in a place of a repository."""
-    return path in web_page.EXTRAS or bool(_OURS.fullmatch(path) or web_page.LIST_PAGE.fullmatch(path))
+    forms = (_OURS, web_page.LIST_PAGE, package_texts.TEXT_PATH)
+    return path in web_page.EXTRAS or any(form.fullmatch(path) for form in forms)
 
 
 def is_listed(path: str) -> bool:

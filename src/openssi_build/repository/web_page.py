@@ -15,7 +15,7 @@ from openssi.core import files
 from openssi.core.platforms import ARCHITECTURES
 from openssi.core.templates import open_templates
 from openssi_build import client_files
-from openssi_build.repository import snapshot_feed, snapshot_records, snapshots
+from openssi_build.repository import package_texts, snapshot_feed, snapshot_records, snapshots
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.release import ReleaseSigner
 from openssi_build.repository.index import tables
@@ -37,6 +37,8 @@ _MOST = 300  # packages on the main page
 _MEAN = 100  # packages on a page of their own
 _NAMES = re.compile(rb"\n\nPackage: (.*)")
 
+_NAMED = (b"openssi", b"openssi-archive-keyring", package_texts.MANUAL.encode())  # PAGE says how to install them
+
 _Lists = Mapping[str, Sequence[str]]  # the names of packages, sorted, by the page that lists them
 
 
@@ -51,7 +53,10 @@ def divide_packages(packages: Set[str]) -> _Lists:
 
 
 def list_inputs(snapshot: Snapshot, numbers: Sequence[int]) -> list[str]:
-    """Return the files of a repository with the snapshots ``numbers``, ascending, that render_pages() reads; ``snapshot`` is the newest."""
+    """Return the files of a repository with the snapshots ``numbers``, ascending, that render_pages() reads; ``snapshot`` is the newest.
+
+    It also reads the package that package_texts.find_manual() finds in these.
+    """
     records = [
         f"{snapshot_records.DIRECTORY}/{number}/{name}"
         for number in snapshot_feed.select_entries(numbers)
@@ -66,13 +71,15 @@ def list_inputs(snapshot: Snapshot, numbers: Sequence[int]) -> list[str]:
 def render_pages(
     repo: Path, snapshot: Snapshot, settings: RepositorySettings, fingerprints: Sequence[str], keyring: bytes
 ) -> Iterator[tuple[str, str]]:
-    """Yield name and text of each page of the published ``snapshot``, and of the feed.
+    """Yield name and text of each page of the published ``snapshot``, of the feed, and of the texts of packages.
 
     They are for clients with the ``keyring``, which has the keys ``fingerprints``.
     """
     sections = [read_section(repo, snapshot, suite, settings) for suite in settings.suites]
+    texts = package_texts.render_package_texts(repo, snapshot, package_texts.read_shown_items(repo, snapshot))
+    yield from texts.items()
     lists = divide_packages({name for section in sections for name in (*section.packages, *section.sources)})
-    yield from _render_main(repo, snapshot, settings, fingerprints, keyring, sections, lists)
+    yield from _render_main(repo, snapshot, settings, fingerprints, keyring, sections, lists, texts)
     for name, packages in lists.items():
         yield name, _render_list(sections, packages, settings)
 
@@ -85,8 +92,9 @@ def _render_main(
     keyring: bytes,
     sections: Sequence[SuiteSection],
     lists: _Lists,
+    texts: Mapping[str, str],
 ) -> Iterator[tuple[str, str]]:
-    """Yield the feed and PAGE; with ``lists``, the ``sections`` need no packages."""
+    """Yield the feed and PAGE; with ``lists``, the ``sections`` need no packages but _NAMED. ``texts`` are those of packages."""
     entries = snapshot_feed.read_entries(repo)
     yield snapshot_feed.FEED, snapshot_feed.render_feed(entries, PAGE, settings)
     template = open_templates(client_files.TEMPLATES, html=True).get_template("repository.html.j2")
@@ -96,6 +104,8 @@ def _render_main(
             label=settings.label,
             sections=sections,
             feed=snapshot_feed.FEED,
+            guide=package_texts.GUIDE if package_texts.GUIDE in texts else "",
+            preferences_hash=client_files.format_fingerprint(client_files.render_preferences(settings).encode()),
             description=settings.description,
             uri=settings.uri.rstrip("/") if settings.uri else "ADDRESS",
             has_address=bool(settings.uri),
@@ -136,9 +146,14 @@ def _write_files(
     files.write_if_changed(repo / SOURCES, client_files.render_sources(settings))
     files.write_if_changed(repo / PREFERENCES, client_files.render_preferences(settings))
     names = set(kept_lists)
+    texts = {}
     for name, text in pages:
-        files.write_if_changed(repo / name, text)
-        names.add(name)
+        if "/" in name:
+            texts[name] = text
+        else:
+            files.write_if_changed(repo / name, text)
+            names.add(name)
+    package_texts.write_package_texts(repo, texts)
     for name in _find_lists(repo) - names:
         (repo / name).unlink()
     files.write_if_changed(repo / _KEYRING, keyring)
@@ -181,7 +196,7 @@ def update_web_page(
         return
     changed = _find_changed_lists(lists, snapshots.read_changes(repo, snapshot.number))
     changed |= lists.keys() - _find_lists(repo)
-    keys = [package.encode() for name in changed for package in lists[name]]
+    keys = sorted({*_NAMED, *(package.encode() for name in changed for package in lists[name])})
     sections = [
         replace(
             make_section(repo, snapshot, suite, settings, tables.find_suite_items(published, suite, is_shown, keys)),
@@ -191,9 +206,16 @@ def update_web_page(
         for suite in settings.suites
     ]
     keyring = signer.public_keys()
-    main = _render_main(repo, snapshot, settings, signer.client_fingerprints, keyring, sections, lists)
+    is_all = package_texts.announces_changelogs(repo, snapshot)  # else only the manual is looked for
+    items = {
+        name: list(table.items() if is_all else chain.from_iterable(table.find(_NAMED).values()))
+        for name, table in published.items()
+        if is_shown(name)
+    }
+    texts = package_texts.render_package_texts(repo, snapshot, items)
+    main = _render_main(repo, snapshot, settings, signer.client_fingerprints, keyring, sections, lists, texts)
     pages = ((name, _render_list(sections, lists[name], settings)) for name in changed)
-    _write_files(repo, settings, keyring, chain(main, pages), lists)
+    _write_files(repo, settings, keyring, chain(texts.items(), main, pages), lists)
 
 
 def _list_names(table: IndexTable) -> set[str]:

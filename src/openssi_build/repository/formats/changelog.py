@@ -6,6 +6,8 @@ import re
 import zlib
 from collections.abc import Iterable
 
+FIELD = "Changelogs"  # of Release: the address of a source's changelog, for apt-get changelog
+DIRECTORY = "changelogs"
 _HEADING = re.compile(r"\S+ \(\S+\)(?: \S+)+;.*")
 # Bytes of an entry that are taken: most have less than 1,000, some of the kernel a hundred times as many.
 _LONGEST = 4096
@@ -33,6 +35,17 @@ def parse_entry(item: bytes) -> str:
     """Return the text of an item that format_entry() has made."""
     lines = item.decode().rstrip("\n").split("\n")[3:]
     return "\n".join("" if line == " ." else line[1:] for line in lines)
+
+
+def format_changelog_address(uri: str, component: str = "") -> str:
+    """Return the value of FIELD for the repository at ``uri``; apt puts no component into that of a flat tree, so it has one."""
+    return "/".join(filter(None, (uri.rstrip("/"), DIRECTORY, component, "@CHANGEPATH@.changelog")))
+
+
+def format_changelog_path(component: str, source: str, version: str) -> str:
+    """Return the path that apt makes of format_changelog_address() for a version of a source, see apt.conf(5)."""
+    letters = source[:4] if source.startswith("lib") else source[0]
+    return f"{DIRECTORY}/{component}/{letters}/{source}/{source}_{version.split(':', 1)[-1]}.changelog"
 
 
 def _read_entry(packed: bytes) -> list[str]:

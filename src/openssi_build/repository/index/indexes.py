@@ -10,7 +10,7 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi_build.cache import read_private_file
-from openssi_build.repository.formats import release
+from openssi_build.repository.formats import changelog, release
 from openssi_build.repository.formats.release import ListedFile, ReleaseSigner
 from openssi_build.repository.index import tables
 from openssi_build.repository.index.chunks import IndexTable
@@ -133,11 +133,13 @@ def _release_fields(
     *,
     flat: bool,
 ) -> dict[str, str]:
+    component = suite.components[0] if flat else ""
     return {
         "Origin": settings.origin,
         "Label": settings.label,
         "Suite": suite.suite,
         "Codename": suite.codename,
+        changelog.FIELD: changelog.format_changelog_address(settings.uri, component) if settings.uri else "",
         "Date": release.format_date(date),
         "Valid-Until": release.format_date(valid_until) if valid_until else "",
         "NotAutomatic": "yes" if suite.not_automatic else "",

@@ -233,3 +233,18 @@ def test_all_lists_follow_a_change_of_the_templates(
     monkeypatch.setattr(client_files, "TEMPLATES", rows.parent)
     snapshot = with_pages(many).publish([many.deb("p99")])
     assert read_pages(many.repo) == render_all(many, snapshot)
+
+
+@pytest.mark.parametrize("kind", ["published", "many"])
+def test_the_page_says_to_install_only_what_the_repository_has(kind: str, request: pytest.FixtureRequest) -> None:
+    site: SmallRepository = request.getfixturevalue(kind)
+    with_pages(site).publish([site.deb("p98")])
+    text = read_pages(site.repo)[web_page.PAGE]
+    assert "apt install" not in text
+    assert "guide" not in text
+    fingerprint = sha256((site.repo / web_page.PREFERENCES).read_bytes()).hexdigest()
+    assert f"/etc/apt/preferences.d/openssi.pref SHA256:{fingerprint} &amp;&amp; apt update<" in text
+    with_pages(site).publish([site.deb("openssi"), site.deb("openssi-archive-keyring")])
+    with_pages(site).publish([site.deb("p99")])
+    text = read_pages(site.repo)[web_page.PAGE]
+    assert re.findall("apt install ([^<]*)", text) == ["openssi-archive-keyring", "openssi"]
