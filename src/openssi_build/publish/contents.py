@@ -24,7 +24,7 @@ from openssi_build.publish.places import is_repository_path
 from openssi_build.publish.publisher import PublishProgress, read_dropped_files
 from openssi_build.publish.signed_snapshots import SignedSnapshot, open_snapshot, open_trees
 from openssi_build.publish.targets.base import LARGEST_RECORD, Target
-from openssi_build.repository import image_versions, snapshot_records, snapshots, web_page
+from openssi_build.repository import image_versions, package_texts, snapshot_records, snapshots, web_page
 from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.image_versions import CURRENT, SUMS
 from openssi_build.repository.index.store import COMPRESSIONS
@@ -409,7 +409,10 @@ class PublishedContents:
     def extras(self) -> frozenset[str]:
         """The files beside the indexes that `inv build-repo` writes: pages, client files, the list of snapshots."""
         names = {own_stanzas.stanza_value(stanza, b"Package").decode() for stanza in self.signed[-1].stanzas}
-        return web_page.EXTRAS | web_page.divide_packages(names).keys()
+        items = package_texts.read_shown_items(self.top, self.signed[-1].record)
+        self._fetch(package_texts.find_manual(items), "fetching")
+        texts = package_texts.list_package_texts(self.top, self.signed[-1].record, items)
+        return web_page.EXTRAS | web_page.divide_packages(names).keys() | texts
 
     @cached_property
     def links(self) -> dict[str, str]:

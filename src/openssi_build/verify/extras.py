@@ -12,7 +12,7 @@ from openssi.core.errors import Error
 from openssi_build import client_files
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
-from openssi_build.repository import web_page
+from openssi_build.repository import package_texts, web_page
 from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.settings import RepositorySettings
@@ -65,7 +65,12 @@ def _render_pages(
     """Return the pages that ``inv build-repo`` writes for the snapshot ``newest``, by name; Error if a file that they need is damaged."""
     digests = {f"{newest.directory}/{path}": digest for path, digest in newest.indexes.items()}
     with tempfile.TemporaryDirectory(prefix="ossi-") as directory:
-        for name in web_page.list_inputs(newest, numbers):
+
+        def list_inputs() -> Iterator[str]:
+            yield from web_page.list_inputs(newest, numbers)
+            yield from package_texts.find_manual(package_texts.read_shown_items(Path(directory), newest))
+
+        for name in list_inputs():
             copy = files.path_below(Path(directory), name)
             copy.parent.mkdir(parents=True, exist_ok=True)
             content = published_tree.read_tree_file(tree, name) or b""
