@@ -215,7 +215,8 @@ def _warn_of_missing_unit(root: Path, name: str, scope: str | None) -> None:
 
 def _warn_of_running_unit(root: Path, name: str, rule: services.ServiceRule | None) -> None:
     """Print a warning if the unit is active on nodes that lose it: one that boots before them starts it beside them."""
-    if not configuration.cluster_exists(root) or not node_sets.living_nodes(configuration.load_cluster(root)):
+    has_membership = configuration.cluster_exists(root) and (root / membership.MEMBERS).exists()
+    if not has_membership or not node_sets.living_nodes(configuration.load_cluster(root)):
         return
     losing = [number for number, verb in service_actions(root, name, rule) if verb == "stop"]
     answers = parallel_commands.run_on_nodes(
