@@ -83,6 +83,17 @@ def plan_first_node(root: Path, answers: CheckedAnswers, journal: Journal) -> li
     ]
 
 
+def plan_upgrade(cluster: Cluster) -> list[Change]:
+    """Return the changes that give a cluster of the first release what ssi-create writes now; none for a later one.
+
+    That release is known by its settings of sshd, which change last: an interrupted upgrade goes on.
+    """
+    sshd = derived_files.read_text_or_empty(cluster.root / SSHD)
+    if not sshd or re.search("MaxSessions|PerSourcePenaltyExemptList", sshd):
+        return []
+    return [*_sought_places(cluster.root), *_daemon_settings(cluster)]
+
+
 def settings_from_answers(answers: CheckedAnswers) -> ClusterSettings:
     """Return the cluster's settings that follow from the answers."""
     return ClusterSettings(
@@ -259,12 +270,18 @@ def _service_files(cluster: Cluster, *, nfs3: bool) -> list[Change]:
     masked = MASKED if nfs3 else MASKED + MASKED_V3
     return [
         FileChange("etc/nfs.conf.d/openssi.conf", _nfs_text(cluster.service_address)),
+        *_daemon_settings(cluster),
+        *(LinkChange(f"etc/systemd/system/{unit}", "/dev/null") for unit in masked),
+    ]
+
+
+def _daemon_settings(cluster: Cluster) -> list[Change]:
+    return [
         # Each node has a journal on the root; without a limit each may take a tenth of the disk.
         FileChange("etc/systemd/journald.conf.d/openssi.conf", _NOTICE + "[Journal]\nSystemMaxUse=100M\n"),
         # GNOME's login screen suspends a machine that nobody uses, and with the init node the root of all.
         FileChange("etc/systemd/sleep.conf.d/openssi.conf", _NOTICE + _NO_SLEEP),
         FileChange(SSHD, sshd_text(cluster.root, str(cluster.interconnect))),
-        *(LinkChange(f"etc/systemd/system/{unit}", "/dev/null") for unit in masked),
     ]
 
 

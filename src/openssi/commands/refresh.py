@@ -8,11 +8,14 @@ from pathlib import Path
 
 from openssi.cluster import (
     configuration,
+    first_node_plan,
     moved_filesystems,
     node_directories,
     nodes,
     service_address,
 )
+from openssi.cluster.changes import apply_changes
+from openssi.cluster.journal import Journal
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
@@ -34,6 +37,7 @@ def main(argv: Sequence[str]) -> int:
         for line in node_directories.recover_node_directories(root):
             print(line)
         node_directories.make_listed_directories(root, print)
+        apply_changes(root, first_node_plan.plan_upgrade(configuration.load_cluster(root)), Journal(root), print)
         _finish_failover_off(root)
         if root == Path("/"):
             follow_card(root)

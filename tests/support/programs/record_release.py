@@ -14,9 +14,10 @@ _LIST = "import pathlib, sys; from support.offers import *; print(format_offers(
 
 
 def main(name: str, *kinds: str) -> None:
-    """Write the list of offers, then the release's table."""
+    """Write the list of offers and the files of a cluster, then the release's table."""
     import tomlkit
     from support.named_releases import NAMED, RECORDS, describe_sources, export_commit
+    from support.recorded_clusters import record_cluster
 
     from openssi.core import files, run
 
@@ -27,13 +28,14 @@ def main(name: str, *kinds: str) -> None:
         export_commit(commit, tree)
         env = {"PYTHONPATH": f"{tree / 'src'}:{TESTS}", "OPENSSI_ROOT": directory}
         files.write_file(RECORDS / f"{name}.txt", run.output([sys.executable, "-c", _LIST, *kinds], cwd=tree, env=env))
+        files.write_file(RECORDS / f"{name}.json", record_cluster(tree, Path(directory, "root")))
         sources = describe_sources(tree)
     named = tomlkit.parse(NAMED.read_text())
     named[name] = {"commit": commit}
     for source, state in sources.items():
         named[name].add(tomlkit.key(["sources", source]), tomlkit.item(list(state)))
     files.write_file(NAMED, tomlkit.dumps(named))
-    print(f"{name}: named in {NAMED}; commit it with {name}.txt")
+    print(f"{name}: named in {NAMED}; commit it with {name}.txt and {name}.json")
 
 
 main(*sys.argv[1:])
