@@ -64,9 +64,11 @@ def upgrade(tour: Tour, repository: Path, on: int = 1) -> None:
     assert re.findall(r"(?m)^(?:openssi[a-z-]*|ssi-[a-z]+|onall): .*", output) == []
     states = tour.ok("dpkg-query -Wf '${db:Status-Status}=${source:Upstream-Version}\\n' 'openssi*'", on=on)
     assert set(re.findall(r"(?m)^[a-z-]+=\S+", states)) == {f"installed={openssi.__version__}"}
-    tour.ok("! dpkg-query -Wf '${Conffiles}\\n' 'openssi*' | grep obsolete", on=on)
+    # /etc/openssi/services was a conffile of d9b02a3, and is the administrator's.
+    tour.ok("! dpkg-query -Wf '${Conffiles}\\n' 'openssi*' | grep obsolete | grep -v /etc/openssi/services", on=on)
     assert (read_boots(tour), tour.lab.machines[on].text.count("nodedown")) == (boots, downs)
     tour.goes_on()
+    tour.until("loads --json", r'(?:"number".*){3}', BOOT_S, on=on)
 
 
 def expect_whole(tour: Tour, sums: dict[int, set[str]]) -> None:
@@ -100,15 +102,15 @@ def test_three_nodes_are_upgraded(
         sums, boots = settle_in(tour), read_boots(tour)
         upgrade(tour, built_repo)
         expect_whole(tour, sums)
-        tour.one.send("reboot\n")
-        tour.come_back()
-        tour.goes_on()
-        tour.until("cluster -v", r"^1: UP[\s\S]*^2: UP[\s\S]*^3: UP", BOOT_S)
         tour.one.send("ssi-shutdown --rolling -t 1500\n")
         for number in (2, 3):
             tour.lab.rebooted(number)
             assert tour.lab.machines[5 - number].running
             tour.lab.machines[number].wait(PROMPT, BOOT_S)
+        tour.one.wait("node 3: up again", BOOT_S)
+        tour.ok("true")
+        tour.one.send("reboot\n")
+        tour.come_back()
         expect_whole(tour, sums)
         expect_new_boots(tour, boots.values())
         tour.expect_no_known_error()

@@ -12,6 +12,7 @@ from support.waiting import PATIENCE_S
 from openssi.core import run
 
 CALLS = """\
+--create openssi.conf
 daemon-reexec
 list-jobs
 kill --kill-whom=main --signal=SIGRTMIN+25 user@*.service
@@ -32,6 +33,7 @@ def test_an_upgrade_on_the_init_node_reaches_the_others_and_never_fails(
 ) -> None:
     programs = {
         "onall": f'[ "$*" = "--others --timeout 60 sh -c $6" ] && "$4" "$5" "$6" && {answers}',
+        "systemd-tmpfiles": f'echo "$*" >>{tmp_path}/calls',
         "systemctl": f'echo "$*" >>{tmp_path}/calls',
     }
     for name, body in programs.items():
