@@ -23,6 +23,7 @@ from openssi_build.project import Project
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(4 * 3600)]
 
 RELEASES = read_named_releases()
+ALL_UP = r"^1: UP[\s\S]*^2: UP[\s\S]*^3: UP"
 # What all nodes share, then what each has of its own.
 KEPT = (
     "/etc/clustertab /etc/clustername /etc/fstab /etc/mkinitrd/modules /etc/ssh/ssh_host_ed25519_key.pub",
@@ -33,6 +34,7 @@ KEPT = (
 
 def settle_in(tour: Tour) -> dict[int, set[str]]:
     """Change what an administrator and a user would; return the sums of it by node. Node 2 goes on writing."""
+    tour.until("cluster -v", ALL_UP, BOOT_S)
     tour.ok("echo '# ours' >>/cluster/etc/cluster.toml && ssi-service set apt-daily.timer none")
     tour.ok("touch /etc/own && mklocalfile /etc/own && onall sh -c 'hostname | tee /etc/own >/var/lib/systemd/own'")
     tour.ok("install -d -o alice /home/alice && runuser -u alice -- sh -c 'head -c 1M /dev/urandom >/home/alice/data'")
@@ -74,7 +76,7 @@ def upgrade(tour: Tour, repository: Path, on: int = 1) -> None:
 def expect_whole(tour: Tour, sums: dict[int, set[str]]) -> None:
     """Fail unless all nodes are UP with the files of ``sums``, and onall reaches each from each, for root and for a user."""
     for number in NUMBERS:
-        tour.until("cluster -v", r"^1: UP[\s\S]*^2: UP[\s\S]*^3: UP", BOOT_S, on=number)
+        tour.until("cluster -v", ALL_UP, BOOT_S, on=number)
         for user in ("root", "alice"):
             output = tour.ok(f"(cd / && runuser -u {user} -- onall cat /etc/own)", on=number)
             assert sorted(re.findall(r"(?m)^\d: node\d$", output)) == [f"{n}: node{n}" for n in NUMBERS]
