@@ -12,6 +12,7 @@ from typing import Any
 
 from openssi.core import config, files, platforms
 from openssi.core.errors import Error
+from openssi_build.stored_format import FORMAT, read_numbered_toml
 
 DAY_S = 86400
 _LINE = r"[^\s\x00-\x1f\x7f](?:[^\x00-\x1f\x7f]*[^\s\x00-\x1f\x7f])?", "one line of text"
@@ -289,8 +290,10 @@ class Settings:
     initrd: tuple[InitrdSettings, ...] = (InitrdSettings(),)
     include: tuple[IncludeSettings, ...] = ()
     publish: tuple[PublishSettings, ...] = ()
+    format: int = field(default=FORMAT, repr=False)  # of this file: see stored_format
 
     def __post_init__(self) -> None:
+        _at_least(self, format=1)
         if not self.initrd:
             raise ValueError("initrd: expected at least one table")
         _distinct("suite", [table.codename for table in self.suite])
@@ -326,7 +329,7 @@ def _check_suites(repository: RepositorySettings) -> None:
 def load_settings(root: Path) -> Settings:
     """Read ``openssi.toml`` of the checkout; Error names the line, the key or the platform that is wrong."""
     path = root / "openssi.toml"
-    settings = config.read_toml(path, Settings)
+    settings = read_numbered_toml(path, Settings)
     for key, names, rows in (
         ("suite", (settings.repository.suite,), platforms.SUITES),
         ("architectures", settings.repository.architectures[:1], platforms.ARCHITECTURES),

@@ -86,7 +86,7 @@ MISTAKES = [
     (f"{TARGET}wait-s = -1", "publish[0]: key 'wait-s': expected at least 0, got -1"),
     (TARGET + TARGET, "publish: two are called 'a'"),
     ("repository = 1", "repository: expected a table, got an integer (1)"),
-    ("[repositry]", "unknown key 'repositry' (did you mean 'repository'? known: repository, signing, suite, initrd, include, publish)"),
+    ("[repositry]", "unknown key 'repositry' (did you mean 'repository'? known: repository, signing, suite, initrd, include, publish, format)"),
 ]  # fmt: skip
 
 
