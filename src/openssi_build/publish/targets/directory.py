@@ -68,7 +68,8 @@ class DirectoryTarget:
     def directories(self, paths: Sequence[str]) -> set[str]:
         """See Target."""
         with self._named():
-            return {path for path in paths if stat.S_ISDIR(_mode(self.top / path))}
+            top = Path(os.path.realpath(self.top))  # it may be a link itself
+            return {path for path in paths if stat.S_ISDIR(_mode(top / path))}
 
     def grant_access(self, paths: Sequence[str]) -> list[str]:
         """See Target. TOP is opened if an earlier release has made it."""
