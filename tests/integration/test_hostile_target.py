@@ -581,7 +581,7 @@ def test_beside_a_snapshot_of_a_revoked_key_foreign_files_are_named(
     monkeypatch.setattr(PublishProgress, "say", lambda _, line: lines.append(line))
     assert made.pull(retired=revoked) == "snapshot 4 with 1 packages"
     (line,) = lines
-    assert re.match(r"not used: \d+ that only snapshots of revoked keys may have: ", line)
+    assert re.match(r"not used: \d+ that only snapshots of revoked or unknown keys may have: ", line)
     shutil.rmtree(made.repo)
     (made.www / "pool/any.deb").write_text("perhaps one of theirs")
     (made.www / "pool/link").symlink_to("/etc/passwd")

@@ -128,7 +128,7 @@ def test_what_the_tree_drops_stays_until_no_client_can_name_it(end: End, site: S
     with end.open() as target:
         assert gone not in target.listing()
         assert "pool/main/p/probe/probe_3.0_amd64.deb" in target.listing()
-        assert json.loads(target.read(STATE) or b"") == {"doomed": {}}
+        assert json.loads(target.read(STATE) or b"") == {"doomed": {}, "format": 2}
 
 
 @EACH_KIND

@@ -6,7 +6,6 @@ is used: `inv pull` downloads by this, `inv verify-repo` looks at a directory by
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import stat
@@ -20,9 +19,16 @@ from openssi.core import files
 from openssi.core.compression import LIMIT
 from openssi.core.digests import hash_file
 from openssi.core.errors import Error
+from openssi_build.publish import first_format
 from openssi_build.publish.places import is_repository_path
-from openssi_build.publish.publisher import PublishProgress, read_dropped_files
-from openssi_build.publish.signed_snapshots import SignedSnapshot, open_snapshot, open_trees
+from openssi_build.publish.publisher import PublishProgress, name_some, read_dropped_files
+from openssi_build.publish.signed_snapshots import (
+    SignedSnapshot,
+    begins_history,
+    is_unknown_key,
+    open_snapshot,
+    open_trees,
+)
 from openssi_build.publish.targets.base import LARGEST_RECORD, Target
 from openssi_build.repository import image_versions, package_texts, snapshot_records, snapshots, web_page
 from openssi_build.repository.formats import own_stanzas, release
@@ -75,11 +81,11 @@ class PublishedContents:
         self.recorded = {
             path for path in self.listing.keys() & recorded if not path.startswith(f"{snapshots.KERNELS}/")
         }
-        self.untrusted: set[str] = set()  # files that snapshots of revoked keys may have
+        self.untrusted: set[str] = set()  # files that snapshots which are left out may have
         self.read: set[str] = set()  # files that were downloaded
         self.numbers: list[int] = []  # of the snapshots that the publisher keeps
         self.signed: list[SignedSnapshot] = []  # oldest first
-        self.revoked: list[int] = []  # snapshots that are left out: see _open_trusted()
+        self.revoked: list[int] = []  # snapshots that are left out: see begins_history()
         self.files: dict[str, str] = {}  # SHA256 of packages and boot images
         self.sizes: dict[str, int] = {}  # of the files whose size is signed
 
@@ -105,19 +111,22 @@ class PublishedContents:
             self.untrusted = {path for path in self.listing if path.startswith(directories) or _KEPT.fullmatch(path)}
         # A key that is retired, or a publisher that was overtaken, may have signed another one of that number.
         for before, after in pairwise(self.signed):
+            # In format 1 not even the number is signed: an old snapshot could pass for a later one.
+            if after.record.format == 1 and (before.record.format > 1 or before.record.date > after.record.date):
+                raise self._changed(after.directory, f"older than snapshot {before.record.number}")
             if after.record.previous not in ("", before.digest):
                 raise self._changed(before.directory, f"not the one on which snapshot {after.record.number} was built")
 
     def _open_trusted(self, numbers: Sequence[int]) -> list[SignedSnapshot]:
-        """Return those of the snapshots ``numbers`` that follow the last one that only revoked keys have signed, oldest first.
-
-        That one may be a thief's, whatever its date. It alone names the one before it, and the files that it dropped: so the
-        history begins after it, whoever has signed the earlier ones.
-        """
+        """Return the snapshots ``numbers``, oldest first, from the one that begins the history."""
         signed = [self._open_snapshot(numbers[-1], numbers[-1])]
-        with contextlib.suppress(RevokedKeyError):
-            for number in reversed(numbers[:-1]):
+        for number in reversed(numbers[:-1]):
+            try:
                 signed.insert(0, self._open_snapshot(number, numbers[-1]))
+            except Error as problem:
+                if begins_history(signed[0].record, problem):
+                    break
+                raise
         return signed
 
     def check_history(self) -> None:
@@ -132,6 +141,7 @@ class PublishedContents:
     def derive_files(self) -> None:
         """Derive all files from the Releases, and check the indexes; raises Error naming the first file at fault."""
         self._fetch_indexes()
+        self._fetch_unnamed_changes()
         self._fetch_public()
         self.files = self._image_files() | self._pool_files()
 
@@ -301,6 +311,18 @@ class PublishedContents:
             "fetching indexes",
         )
 
+    def _fetch_unnamed_changes(self) -> None:
+        """Download each changes.json of format 1, whose hash is not signed, and compare it with the indexes."""
+        old = {f"{one.directory}/{snapshot_records.CHANGES}": one for one in self.signed if one.record.format == 1}
+        self._fetch_unchecked(old, limit=LARGEST_RECORD)
+        before = None
+        for path, signed_snapshot in old.items():
+            changes = snapshot_records.parse_changes((self.top / path).read_bytes(), f"{self.target.name}: {path}")
+            packages = first_format.list_signed_packages(signed_snapshot.stanzas, signed_snapshot.images)
+            if not first_format.are_changes_signed(changes, packages, before):
+                raise self._changed(path, "does not follow from the signed indexes")
+            before = packages
+
     def _fetch_public(self) -> None:
         """Download the files by which clients find the newest snapshot, and index files by their hash.
 
@@ -437,12 +459,26 @@ class PublishedContents:
         }
 
     def _check_images(self) -> None:
-        """Raise Error unless each SHA256SUMS of boot images is signed; a revoked key will do, for Release names the hash."""
+        """Raise Error unless each SHA256SUMS of boot images is signed; a revoked key will do, for Release names the hash.
+
+        So will an unknown one for a version that came before the history begins, and is current in none of its snapshots.
+        """
+        current = tuple(f"{place}/{version}/" for one in self.signed for place, version in one.record.current.items())
         for path in sorted(path for path in self.read if path.endswith(f"/images/{SUMS}")):
             sums, signature = (self.top / path).read_bytes(), self._read_signature(f"{path}.gpg")
             where = f"{self.target.name}: {path}.gpg"
-            with contextlib.suppress(RevokedKeyError):
+            try:
                 open_signed_text(sums, self.old_keyring, where, signature=signature, expired=True)
+            except RevokedKeyError:
+                continue
+            except Error as problem:
+                if path.startswith(current) or not is_unknown_key(problem):
+                    raise
+
+
+def describe_untrusted(paths: Sequence[str]) -> str:
+    """Return number and names of ``paths``, the files that snapshots which are left out may have, for a message."""
+    return f"{len(paths)} that only snapshots of revoked or unknown keys may have: {name_some(paths)}"
 
 
 def _refuse_revoked(inrelease: bytes, keyring: bytes, where: str) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi_build.publish import tree
+from openssi_build.publish import first_format, tree
 from openssi_build.publish.places import is_repository_path
 from openssi_build.publish.targets.base import TOP, Advance, Target
 from openssi_build.publish.tree import TreeItem
@@ -26,8 +26,9 @@ from openssi_build.repository.index import tables
 from openssi_build.repository.snapshot_records import DIRECTORY, NUMBER
 from openssi_build.repository.snapshots import read_changes, read_newest_snapshot, read_snapshots
 from openssi_build.settings import DAY_S, RepositorySettings
+from openssi_build.stored_format import FORMAT, refuse_newer_format
 
-STATE = ".publish.json"
+STATE = ".publish.json"  # its format is that of OWN, too
 OWN = ".publish.files"  # the files that publishing put there, and, ending in "/", the directories that it made
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 
@@ -105,11 +106,12 @@ def read_kept_inreleases(repo: Path) -> dict[str, set[bytes]]:
 def read_dropped_files(target: Target) -> dict[str, int]:
     """Return the files that no Release of ``target`` names, with the time since when; empty if its record is damaged.
 
-    They are those that the tree no longer has and, after an interrupted publish, those that it was uploading.
+    They are those that the tree no longer has and, after an interrupted publish, those that it was uploading. Raises Error if
+    the record has a newer format.
     """
     try:
-        dropped = json.loads(target.read(STATE) or b"{}")["doomed"]
-        return {str(path): int(date) for path, date in dropped.items()}
+        refuse_newer_format(state := json.loads(target.read(STATE) or b"{}"), f"{target.name}: {STATE}")
+        return {str(path): int(date) for path, date in state["doomed"].items()}
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return {}  # the grace period of every file begins again
 
@@ -149,11 +151,11 @@ class _Publisher:
 
     def plan(self) -> _PublishPlan:
         """Compare tree and target; raises Error if something that is not ours has the name of a file to be written."""
+        recorded = read_dropped_files(self.target)
         public = self._read_public_inreleases()
         listing = self.target.listing()
         own, unrecorded = self._read_own(public, listing)
         result = PublishResult(self.snapshot.number)
-        recorded = read_dropped_files(self.target)
         # An interrupted publish may have left other content under a name of this tree, which no Release names yet.
         settled = own - (recorded.keys() - self._dropped_paths())
         uncertain = [item for item in self.items.values() if not (item.immutable and item.path in settled)]
@@ -237,7 +239,7 @@ class _Publisher:
         if not any(public.values()):
             return set(), False
         own = {path for path, item in self.items.items() if not item.immutable}
-        own |= self._dropped_paths()
+        own |= self._dropped_paths() | (first_format.find_unrecorded_files(self.target, listing) - self.items.keys())
         own |= {path for path in read_dropped_files(self.target) if self._is_of_older_snapshot(path)}
         return own & listing.keys(), True
 
@@ -352,7 +354,7 @@ class _Publisher:
                 raise Error(f"{self.target.name}: {path} was changed by another publisher")
 
     def _write_dropped(self, dropped: dict[str, int]) -> None:
-        content = json.dumps({"doomed": dropped}, indent=1, sort_keys=True).encode() + b"\n"
+        content = json.dumps({"doomed": dropped, "format": FORMAT}, indent=1, sort_keys=True).encode() + b"\n"
         if self.target.read(STATE) != content:
             self.target.write(STATE, content)
 

@@ -14,12 +14,13 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi_build.publish.contents import PublishedContents
+from openssi_build.publish.contents import PublishedContents, describe_untrusted
 from openssi_build.publish.publisher import PublishProgress, name_some, read_dropped_files, read_kept_inreleases
-from openssi_build.publish.targets.base import Target
+from openssi_build.publish.targets.base import TOP, Target
 from openssi_build.repository import image_versions, retention, snapshot_records, snapshots
 from openssi_build.repository.freshness import NOTHING, Allowed, PublishedState, check_newest
 from openssi_build.settings import RepositorySettings
+from openssi_build.stored_format import NewerFormatError
 
 
 def pull_repository(
@@ -33,6 +34,7 @@ def pull_repository(
     allowed: Allowed = NOTHING,
     progress: PublishProgress | None = None,
     now: Callable[[], float] = time.time,
+    must_exist: bool = False,
 ) -> str:
     """Replace ``repo`` by the repository of the connected ``target``, unless it descends from that; return the outcome as text.
 
@@ -41,11 +43,17 @@ def pull_repository(
     that are not there are dropped, by a line for each: `inv build-repo` adds the packages of the checkout again, and nothing else.
 
     Raises Error and leaves ``repo`` as it was if anything else is there, and if the repository is not the newest state: it must
-    descend from ``states``, and its newest Release must be valid, unless ``allowed`` says otherwise.
+    descend from ``states``, and its newest Release must be valid, unless ``allowed`` says otherwise. A directory that does
+    not exist is a target to which nothing was published yet, and with ``must_exist`` an Error.
     """
     progress = progress or PublishProgress()
     minimum_states = [] if allowed.older else states
     suite = f"dists/{settings.suite}/InRelease"
+    if target.links and not target.directories([TOP]):  # its lock would make it
+        if must_exist:
+            raise Error(f"{target.name}: no such directory", hint="check the address; inv publish makes a new target")
+        _require_unpublished(target, suite, minimum_states)
+        return "nothing is published there yet: no such directory"
     repo.parent.mkdir(parents=True, exist_ok=True)
     with (
         files.lock_file(repo.parent / f".{repo.name}.pull"),
@@ -57,7 +65,7 @@ def pull_repository(
         if public is None:
             _require_unpublished(target, top, minimum_states)
             return "nothing is published there yet"
-        if (repo / "snapshots").is_dir() and public in read_kept_inreleases(repo).get(top, ()):
+        if _has_inrelease(repo, top, public):
             check_newest(repo, minimum_states, Allowed(expired=True, future=True), origin=target.name)
             _warn_of_older_copy(repo, top, public, minimum_states, progress)
             return "this tree already descends from the repository there"
@@ -90,6 +98,17 @@ def pull_repository(
         newest = snapshots.read_newest_snapshot(repo)
         assert newest
         return f"snapshot {newest.number} with {newest.packages} packages"
+
+
+def _has_inrelease(repo: Path, top: str, public: bytes) -> bool:
+    """Return True if a snapshot of ``repo`` has ``public`` as its InRelease at ``top``; raises Error if ``repo`` has a newer format."""
+    try:
+        snapshots.read_snapshots(repo)
+        return public in read_kept_inreleases(repo).get(top, ())
+    except NewerFormatError:
+        raise
+    except Error:  # empty or damaged: pulling is the remedy
+        return False
 
 
 def _warn_of_older_copy(
@@ -143,7 +162,7 @@ def _refuse_foreign_files(contents: PublishedContents, progress: PublishProgress
         more = f" (and {len(foreign) - 1} more)" if len(foreign) > 1 else ""
         raise Error(f"{contents.target.name}: {foreign[0]}{more}: no signed Release names it", hint="remove it there")
     if untrusted := [path for path in unused if path in contents.untrusted]:
-        progress.say(f"not used: {len(untrusted)} that only snapshots of revoked keys may have: {name_some(untrusted)}")
+        progress.say(f"not used: {describe_untrusted(untrusted)}")
     if recorded := [path for path in unused if path not in contents.untrusted]:
         progress.say(f"not used: {len(recorded)} dropped or half published: {name_some(recorded)}")
     if others:

@@ -11,13 +11,15 @@ from pathlib import Path
 
 from openssi.core.compression import decompress_file
 from openssi.core.errors import Error
+from openssi_build.publish import first_format
 from openssi_build.repository import image_versions, snapshot_records
 from openssi_build.repository.formats import own_stanzas, release
 from openssi_build.repository.formats.release import ListedFile
 from openssi_build.repository.image_versions import ListedImages
 from openssi_build.repository.index.tables import STANZAS
 from openssi_build.repository.snapshot_records import Snapshot
-from openssi_build.signing.signed_text import SignedText
+from openssi_build.signing.signed_text import RevokedKeyError, SignedText
+from openssi_build.stored_format import refuse_newer_json
 
 _INDEXES = re.compile(r"(?:.*/)?(?:Packages|Sources)\.[a-z0-9]+")
 
@@ -49,9 +51,10 @@ class SignedSnapshot:
         return snapshot_records.hash_releases(signed_release.text + b"\n" for signed_release in self.releases.values())
 
     def signed_files(self) -> dict[str, str]:
-        """Return the SHA256 of changes.json, Release and every index file of the snapshot, by path below the repository."""
+        """Return the SHA256 of Release, every index file and, from format 2 on, changes.json, by path below the repository."""
         digests = {f"{self.directory}/{path}": digest for path, digest in self.record.indexes.items()}
-        digests[f"{self.directory}/{snapshot_records.CHANGES}"] = self.record.changes
+        if self.record.changes:
+            digests[f"{self.directory}/{snapshot_records.CHANGES}"] = self.record.changes
         for prefix, signed_release in self.releases.items():
             digests[f"{self.directory}/{prefix}Release"] = sha256(signed_release.text + b"\n").hexdigest()
         return digests
@@ -79,14 +82,34 @@ class SignedSnapshot:
 def open_snapshot(top: Path, number: int, releases: Mapping[str, SignedText], where: str) -> SignedSnapshot:
     """Return snapshot ``number`` of the repository ``top``; raises Error if its ``releases`` do not name its snapshot.json."""
     path = f"{snapshot_records.DIRECTORY}/{number}/{snapshot_records.RECORD}"
-    content = (top / path).read_bytes()
-    digest = sha256(content).hexdigest()
-    if any(
-        release.parse_release_fields(signed_release).get(release.RECORD_FIELD) != digest
-        for signed_release in releases.values()
-    ):
-        raise Error(f"{where}: {path}: its hash is not the one that its Release names")
-    return SignedSnapshot(top, releases, snapshot_records.parse_snapshot(content, number, f"{where}: {path}"))
+    record = parse_signed_record((top / path).read_bytes(), number, releases, f"{where}: {path}")
+    return SignedSnapshot(top, releases, record)
+
+
+def parse_signed_record(content: bytes, number: int, releases: Mapping[str, SignedText], where: str) -> Snapshot:
+    """Parse the snapshot.json of snapshot ``number``; raises Error unless its ``releases``, by prefix, vouch for it."""
+    refuse_newer_json(content, where)  # its Releases may name it in another way
+    digests = {release.parse_release_fields(text).get(release.RECORD_FIELD) for text in releases.values()}
+    if digests not in ({None}, {sha256(content).hexdigest()}):
+        raise Error(f"{where}: its hash is not the one that its Release names")
+    record = snapshot_records.parse_snapshot(content, number, where)
+    if digests == {None} and (key := first_format.find_unsigned_key(record, releases)):
+        raise Error(f"{where}: {key}: does not follow from its Release")
+    return record
+
+
+def begins_history(snapshot: Snapshot, problem: Error) -> bool:
+    """Return True if ``problem``, with the snapshot before ``snapshot``, is no fault: that one is left out, with all before it.
+
+    One that only revoked keys have signed may be a thief's, whatever its date; and it alone names its predecessor and the files that
+    it dropped. Writers of format 1 kept no record of the development key that had signed before the site's first key.
+    """
+    return isinstance(problem, RevokedKeyError) or (snapshot.format == 1 and is_unknown_key(problem))
+
+
+def is_unknown_key(problem: Error) -> bool:
+    """Return True if open_signed_text() has raised ``problem`` because the keyring has no key that signed."""
+    return problem.message.endswith("gpgv: signed by a key that is not in the keyring")
 
 
 def open_trees(top: Path, number: int, open_release: Callable[[str], SignedText], where: str) -> dict[str, SignedText]:

@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections.abc import Iterable
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 from rich.console import Console
@@ -25,7 +26,7 @@ from openssi_build.publish.targets import registry
 from openssi_build.publish.targets.base import Advance
 from openssi_build.repository import freshness, web_page
 from openssi_build.repository.freshness import NOTHING, Allowed, PublishedState
-from openssi_build.repository.snapshots import read_newest_snapshot, read_snapshot
+from openssi_build.repository.snapshots import read_newest_snapshot, read_snapshot, read_snapshots
 from openssi_build.repository.suite_sections import format_size
 from openssi_build.repository.writer import RepositoryWriter
 from openssi_build.settings import PublishSettings
@@ -118,7 +119,10 @@ def _refuse_development_key(project: Project, *, signs: bool) -> None:
             f"{project.repo}: signed by the development key, which no client should trust",
             hint="inv keys make, then inv build-repo; for a trial, --development-key",
         )
-    earlier = _find_signed(project.repo.glob("snapshots/*/InRelease"), ours)
+    # Before a snapshot of format 1, inv pull leaves out those of unknown keys.
+    records = read_snapshots(project.repo) if ours else []
+    named = (project.repo / before.directory / "InRelease" for before, after in pairwise(records) if after.format > 1)
+    earlier = _find_signed(named, ours)
     if earlier and not _find_signed([earlier], keyrings.read_former_keys(project.settings.signing, project.root)):
         raise Error(
             f"{earlier}: signed by the development key: no other checkout could pull this repository",
@@ -201,6 +205,7 @@ def pull_from_target(project: Project, origin: str, allowed: Allowed = NOTHING) 
             outcome = pull_repository(
                 project.repo, target, repository, keyring,
                 retired=retired, progress=progress, states=states, allowed=allowed,
+                must_exist=table not in project.settings.publish,
             )  # fmt: skip
         newest = read_newest_snapshot(project.repo)
         last_snapshot = max((state.snapshot for state in states), default=0)

@@ -13,12 +13,13 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-from openssi.core import config, files
+from openssi.core import files
 from openssi.core.errors import Error
 from openssi_build.repository import snapshot_records, snapshots
 from openssi_build.repository.formats.release import refuse_future_date
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.settings import DAY_S
+from openssi_build.stored_format import FORMAT, read_numbered_toml
 
 FILE = Path("packaging/published.toml")
 
@@ -56,13 +57,14 @@ class PublishedState:
 @dataclass(frozen=True)
 class _PublishedStates:
     target: tuple[PublishedState, ...] = ()
+    format: int = FORMAT
 
 
 def read_published_states(root: Path) -> dict[str, PublishedState]:
-    """Return the last published state of each target, as recorded in the checkout ``root``; raises Error if the file is damaged."""
+    """Return the last published state of each target, as recorded in the checkout ``root``; Error if the file is damaged or of a newer format."""
     if not (root / FILE).exists():
         return {}
-    return {state.name: state for state in config.read_toml(root / FILE, _PublishedStates).target}
+    return {state.name: state for state in read_numbered_toml(root / FILE, _PublishedStates).target}
 
 
 def record_published_state(root: Path, name: str, repo: Path, release: str = "") -> bool:
@@ -76,6 +78,7 @@ def record_published_state(root: Path, name: str, repo: Path, release: str = "")
     state = PublishedState(name, newest.number, _format_time(newest.date), digest, release)
     states = read_published_states(root) | {name: state}
     text = "# The last published states, written by inv publish: commit this file, so that no checkout takes an older copy for the newest state.\n"
+    text += f"format = {FORMAT}\n"
     for _, state in sorted(states.items()):
         text += f'\n[[target]]\nname = "{state.name}"\nsnapshot = {state.snapshot}\ndate = "{state.date}"\ninrelease = "{state.inrelease}"\nrelease = "{state.release}"\n'
     (root / FILE).parent.mkdir(exist_ok=True)  # a new site has none

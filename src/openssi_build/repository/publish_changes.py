@@ -83,7 +83,8 @@ def count_packages(
 ) -> dict[str, tuple[int, int]]:
     """Return the numbers of binary and source packages of each suite: derived from the previous snapshot, or counted."""
     counts = {suite.codename: [0, 0] for suite in settings.suites}
-    old_counts = (before.suites or {settings.suite: (before.packages, before.sources)}) if before else {}
+    signed = before if before and before.format > 1 else None  # in format 1 the numbers are not
+    old_counts = (signed.suites or {settings.suite: (signed.packages, signed.sources)}) if signed else {}
     changed_suites = {change.place.partition("/")[0] for change in (*changes.added, *changes.dropped) if change.place}
     if old_counts.keys() != counts.keys() or not changed_suites <= counts.keys():
         for name, table in edited.items():

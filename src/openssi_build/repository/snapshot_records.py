@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from hashlib import sha256
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from openssi import __version__
 from openssi.core.errors import Error
 from openssi_build.repository.formats.own_stanzas import is_pool_path
+from openssi_build.stored_format import FORMAT, refuse_newer_format
 
 DIRECTORY = "snapshots"
 LIST = "snapshots.json"  # their numbers, for HTTP clients, which cannot list directories
@@ -20,6 +22,9 @@ RESTORE = "restore the repository from a copy, or by inv pull from where it is p
 NUMBER = re.compile("[1-9][0-9]{0,8}")  # the name of a snapshot's directory
 _RECORD_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]*\.toml")
 _DIGEST = re.compile("[0-9a-f]{64}")
+_FIRST_KEYS = frozenset(  # all that a record of format 1 has
+    ("number", "date", "valid_until", "note", "identity", "releases", "indexes", "packages", "sources", "current")
+)
 _END = 1 << 40  # no number in a record is as large; as a date it is one that no calendar function refuses
 
 
@@ -65,7 +70,7 @@ class Snapshot:
     indexes: dict[str, str]  # SHA256 of every index file by its path below the repository
     packages: int
     sources: int
-    changes: str  # SHA256 of its changes.json
+    changes: str  # SHA256 of its changes.json; empty in format 1
     current: dict[str, str] = field(default_factory=dict)  # the version of boot images by their directory
     kernels: dict[str, str] = field(default_factory=dict)  # the content of the records in KERNELS, by file name
     withdrawn: tuple[Withdrawal, ...] = ()  # up to this snapshot
@@ -75,6 +80,8 @@ class Snapshot:
         default_factory=dict
     )  # if there are several: packages and sources of each
     new: bool = field(default=False, compare=False)  # True if this call published it
+    format: int = FORMAT
+    toolchain: str = __version__  # the release that wrote it; empty: one before 3.1.0
 
     @property
     def directory(self) -> str:
@@ -93,9 +100,11 @@ def hash_releases(releases: Iterable[bytes]) -> str:
 
 
 def parse_snapshot(record: bytes, number: int, where: str) -> Snapshot:
-    """Parse the snapshot.json of snapshot ``number``; Error when it is damaged or that of another one."""
+    """Parse the snapshot.json of snapshot ``number``; Error when it is damaged or that of another one, or of a newer format."""
     try:
         document = {**json.loads(record)}
+        refuse_newer_format(document, where)
+        document = _fill_record(document)
         entries = ((*texts[:3], tuple(texts[3]), texts[4]) for texts in document.get("withdrawn", ()))
         lists = {"releases": tuple(document["releases"]), "withdrawn": tuple(Withdrawal(*entry) for entry in entries)}
         counts = {name: (packages, sources) for name, (packages, sources) in document.get("suites", {}).items()}
@@ -106,6 +115,20 @@ def parse_snapshot(record: bytes, number: int, where: str) -> Snapshot:
     except (ValueError, TypeError, AttributeError, IndexError, RecursionError) as problem:
         raise Error(f"{where}: damaged: {problem}", hint=RESTORE) from None
     return snapshot
+
+
+def _fill_record(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the record that any release wrote in a known format with the keys of this release."""
+    if document.keys() == _FIRST_KEYS:
+        # Nobody has signed its identity, so the next writer takes settings and keys for changed.
+        return document | {"format": 1, "toolchain": "", "changes": "", "identity": ""}
+    document = {"format": 2, "toolchain": ""} | document
+    if type(document["format"]) is not int or document["format"] < 2:
+        raise ValueError(f"format: expected {FORMAT}")
+    if document["toolchain"] in ("", __version__):
+        return document
+    # Within a format, a later release may add keys that change the meaning of no other.
+    return {key.name: document[key.name] for key in fields(Snapshot) if key.name in document}
 
 
 def _check_values(snapshot: Snapshot, number: int) -> None:
@@ -125,6 +148,7 @@ def _check_values(snapshot: Snapshot, number: int) -> None:
         *withdrawn,
         snapshot.note,
         snapshot.identity,
+        snapshot.toolchain,
         *snapshot.releases,
         *snapshot.indexes,
         *snapshot.current.values(),
@@ -134,7 +158,8 @@ def _check_values(snapshot: Snapshot, number: int) -> None:
         raise ValueError("expected printable text")
     if not all(_RECORD_NAME.fullmatch(name) and isinstance(text, str) for name, text in snapshot.kernels.items()):
         raise ValueError("kernels: expected a text by file name")
-    if not all(_DIGEST.fullmatch(digest) for digest in (*snapshot.indexes.values(), snapshot.changes)):
+    changes = (snapshot.changes,) if snapshot.format > 1 else ()
+    if not all(_DIGEST.fullmatch(digest) for digest in (*snapshot.indexes.values(), *changes)):
         raise ValueError("indexes, changes: expected SHA256 in hexadecimal")
     if snapshot.previous != "" and not _DIGEST.fullmatch(snapshot.previous):
         raise ValueError("previous: expected SHA256 in hexadecimal")
@@ -148,15 +173,16 @@ def format_snapshot(snapshot: Snapshot) -> str:
     return json.dumps(document, indent=1, sort_keys=True) + "\n"
 
 
-def format_snapshot_list(numbers: Sequence[int]) -> str:
-    """Return the content of LIST for the snapshots ``numbers``, ascending."""
-    return json.dumps({"snapshots": numbers}) + "\n"
+def format_snapshot_list(numbers: Sequence[int], *, numbered: bool = True) -> str:
+    """Return the content of LIST for the snapshots ``numbers``, ascending; unless ``numbered``, as releases before 3.1.0 wrote it."""
+    return json.dumps(({"format": FORMAT} if numbered else {}) | {"snapshots": numbers}) + "\n"
 
 
 def parse_snapshot_list(text: bytes, where: str) -> list[int]:
-    """Parse the content of LIST into snapshot numbers; Error when it is damaged."""
+    """Parse the content of LIST into snapshot numbers; Error when it is damaged or of a newer format."""
     try:
-        numbers = json.loads(text)["snapshots"]
+        refuse_newer_format(document := json.loads(text), where)
+        numbers = document["snapshots"]
         if not all(type(number) is int and number > 0 for number in numbers):
             raise ValueError("expected numbers of snapshots")
         return list(numbers)

@@ -13,6 +13,7 @@ from openssi_build.publish.targets.directory import DirectoryTarget
 from openssi_build.repository import retention, snapshot_records, snapshots
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.settings import RepositorySettings
+from openssi_build.stored_format import NewerFormatError
 from openssi_build.verify.index_files import Digests
 
 
@@ -37,7 +38,7 @@ def find_content_faults(
     These are first those that snapshots of revoked keys may have, then those of others beside the repository. Every other file and
     link must follow from its Releases, which are signed by keys of ``keyring``, older ones also by those of ``old_keyring``. Of files
     that are missing or changed, the first is named. ``digests`` has the hashes of those that were read before, ``signatures`` the
-    content of signatures that are to be written, by path.
+    content of signatures that are to be written, by path. Raises NewerFormatError for a repository of a later release.
     """
     known_digests = (digests or {}).items()
     own_paths = {
@@ -66,13 +67,20 @@ def find_content_faults(
         ]
         faults += _find_missing_by_hash(contents, settings)
         faults += _find_kernel_faults(target, contents.signed[-1].record)
-        snapshot_list = snapshot_records.format_snapshot_list(contents.numbers).encode()
-        if target.read(snapshot_records.LIST) not in (None, snapshot_list):
+        if target.read(snapshot_records.LIST) not in (None, *_format_lists(contents)):
             faults.append(f"{snapshot_records.LIST}: not the list of the snapshots here: inv build-repo writes it")
         contents.check_files()
+    except NewerFormatError:
+        raise
     except Error as problem:
         faults.append(problem.message.removeprefix(f"{top}: "))
     return faults, untrusted, others
+
+
+def _format_lists(contents: PublishedContents) -> list[bytes]:
+    """Return the contents that the list of snapshots may have: as it is written now, and by the writer of the newest one."""
+    forms = {True, bool(contents.signed[-1].record.toolchain)}
+    return [snapshot_records.format_snapshot_list(contents.numbers, numbered=form).encode() for form in forms]
 
 
 def _find_kernel_faults(target: DirectoryTarget, newest: Snapshot) -> list[str]:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Iterator
-from hashlib import sha256
 from pathlib import Path
 
 from openssi.core.errors import Error
+from openssi_build.publish.signed_snapshots import begins_history, parse_signed_record
 from openssi_build.repository import image_versions, snapshot_records, snapshots
-from openssi_build.repository.formats import own_stanzas, release
+from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshot_records import Snapshot
-from openssi_build.signing.signed_text import RevokedKeyError, open_signed_text
+from openssi_build.signing.signed_text import RevokedKeyError, SignedText, open_signed_text
+from openssi_build.stored_format import refuse_newer_json
 from openssi_build.verify import published_images, published_tree
 from openssi_build.verify.index_files import Digests, find_file_fault, unpack_index
 from openssi_build.verify.published_tree import PublishedTree
@@ -23,11 +25,17 @@ _GENERATIONS = 3
 def list_published_snapshots(tree: PublishedTree) -> list[int] | None:
     """Return the snapshot numbers of ``tree``, ascending; None if it is read over http and has no list."""
     if isinstance(tree, published_tree.DirectoryTree):
-        return snapshots.snapshot_numbers(tree.top)
+        numbers = snapshots.snapshot_numbers(tree.top)
+        # Publishers of format 1 left the empty directories of snapshots that they deleted.
+        return [number for number in numbers if _has_files(tree.top / snapshot_records.DIRECTORY / str(number))]
     snapshot_list = published_tree.read_tree_file(tree, snapshot_records.LIST)
     if snapshot_list is None:
         return None
     return sorted(snapshot_records.parse_snapshot_list(snapshot_list, f"{tree.name}/{snapshot_records.LIST}"))
+
+
+def _has_files(directory: Path) -> bool:
+    return not directory.is_dir() or any(not path.is_dir() for path in directory.rglob("*"))
 
 
 def find_snapshot_faults(
@@ -48,6 +56,7 @@ def find_snapshot_faults(
     faults: list[str] = []
     withdrawn: set[str] = set()
     checked_files: set[tuple[str, str]] = set()  # a file that a newer snapshot names too is reported once
+    snapshot = None
     for age, number in enumerate(reversed(known_numbers)):
         try:
             snapshot = read_published_snapshot(tree, number, keyring)
@@ -60,9 +69,9 @@ def find_snapshot_faults(
                 path: digest for path, digest in _pool_files(tree, snapshot) if age == 0 or path not in withdrawn
             }
             requested = pool_digests | dict(_image_files(tree, snapshot, keyring))
-        except RevokedKeyError:
-            break  # clients refuse it, and the history begins after it: inv pull leaves out the earlier ones, too
         except Error as problem:
+            if begins_history(snapshot, problem) if snapshot else isinstance(problem, RevokedKeyError):
+                break  # clients refuse it, and inv pull leaves out the earlier ones, too
             faults.append(str(problem))
             continue
         if age < _GENERATIONS:
@@ -89,11 +98,26 @@ def read_published_snapshot(tree: PublishedTree, number: int, keyring: bytes) ->
     directory = f"{snapshot_records.DIRECTORY}/{number}"
     path = f"{directory}/{snapshot_records.RECORD}"
     record = _read_required(tree, path)
-    inrelease = f"{directory}/InRelease"
-    signed_release = open_signed_text(_read_required(tree, inrelease), keyring, inrelease, expired=True)
-    if release.parse_release_fields(signed_release).get(release.RECORD_FIELD) != sha256(record).hexdigest():
-        raise Error(f"{path}: its hash is not the one that its Release names")
-    return snapshot_records.parse_snapshot(record, number, path)
+    snapshot = parse_signed_record(record, number, {"": _open_release(tree, directory, "", keyring)}, path)
+    if snapshot.format == 1:  # each Release vouches for a part of it
+        suite = snapshot.releases[0]
+        parse_signed_record(record, number, {suite: _open_release(tree, directory, suite, keyring)}, path)
+    return snapshot
+
+
+def _open_release(tree: PublishedTree, directory: str, prefix: str, keyring: bytes) -> SignedText:
+    path = f"{directory}/{prefix}InRelease"
+    return open_signed_text(_read_required(tree, path), keyring, path, expired=True)
+
+
+def refuse_newer_tree(tree: PublishedTree) -> None:
+    """Raise NewerFormatError if a later release has written ``tree``: by our rules it would seem to be full of faults."""
+    paths = [snapshot_records.LIST]
+    with contextlib.suppress(Error):  # the checks name it
+        numbers = list_published_snapshots(tree) or []
+        paths += [f"{snapshot_records.DIRECTORY}/{number}/{snapshot_records.RECORD}" for number in numbers[-1:]]
+    for path in paths:
+        refuse_newer_json(published_tree.read_tree_file(tree, path), f"{tree.name}/{path}")
 
 
 def read_inrelease(tree: PublishedTree, number: int) -> bytes | None:
@@ -110,8 +134,7 @@ def _read_required(tree: PublishedTree, path: str) -> bytes:
 
 def _image_files(tree: PublishedTree, snapshot: Snapshot, keyring: bytes) -> Iterator[tuple[str, str]]:
     for prefix in snapshot.releases:
-        path = f"{snapshot.directory}/{prefix}InRelease"
-        signed_release = open_signed_text(_read_required(tree, path), keyring, path, expired=True)
+        signed_release = _open_release(tree, snapshot.directory, prefix, keyring)
         yield from published_images.list_requested_images(
             tree, image_versions.parse_listed_images(signed_release, prefix, snapshot.current)
         )

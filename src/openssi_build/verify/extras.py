@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
 
+from openssi import __version__
 from openssi.core import config, files
 from openssi.core.errors import Error
 from openssi_build import client_files
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project
+from openssi_build.publish.publisher import name_some
 from openssi_build.repository import package_texts, web_page
 from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshot_records import Snapshot
@@ -28,12 +30,15 @@ def find_extra_faults(
     numbers: Sequence[int],
     signers: Iterable[str],
     keys: bytes,
+    say: Callable[[str], None] = print,
 ) -> Iterator[str]:
     """Yield the faults of the files that ``inv build-repo`` writes beside the indexes of ``newest``, the last of the snapshots ``numbers``.
 
     ``signers`` are the fingerprints of Signed-By in its Release: the keyring must have exactly these keys, as they are in
-    the keyring ``keys`` if it has them too.
+    the keyring ``keys`` if it has them too. Another release words these files differently: then source and pin are compared by
+    their meaning, and ``say`` prints the pages that cannot be checked.
     """
+    is_ours = newest.toolchain == __version__
     name = Path(client_files.KEYRING).name
     if fault := _find_keyring_fault(published_tree.read_tree_file(tree, name), signers, keys):
         yield f"{name}: {fault}"
@@ -44,19 +49,26 @@ def find_extra_faults(
         text = published_tree.read_tree_file(tree, name)
         if text is None:
             yield f"{name}: gone"
-        elif text != expected.encode():
+        elif text != expected.encode() and (is_ours or _list_rules(text) != _list_rules(expected.encode())):
             yield f"{name}: differs from openssi.toml: inv build-repo writes it"
     try:
         pages = _render_pages(tree, settings, newest, numbers, signers)
     except Error as problem:  # a file that they are made from is damaged
         yield f"{web_page.PAGE}: not checked: {problem}"
         return
-    for name, page in pages.items():
-        text = published_tree.read_tree_file(tree, name)
-        if text is None:
-            yield f"{name}: gone"
-        elif text != page.encode():
-            yield f"{name}: not the page of snapshot {newest.number}"
+    texts = ((name, published_tree.read_tree_file(tree, name)) for name in pages)
+    others = {name: text is None for name, text in texts if text != pages[name].encode()}
+    if is_ours:
+        for name, is_gone in others.items():
+            yield f"{name}: gone" if is_gone else f"{name}: not the page of snapshot {newest.number}"
+    elif others:
+        say(f"not checked: {name_some([*others])}: another release wrote snapshot {newest.number} and its pages")
+
+
+def _list_rules(text: bytes) -> list[bytes]:
+    """Return the lines of a source or of preferences that apt obeys; of a pin only the origin, which every release names first."""
+    lines = (line for line in text.split(b"\n") if not line.startswith((b"#", b"Explanation:")))
+    return [line.partition(b",")[0] if line.startswith(b"Pin:") else line for line in lines]
 
 
 def _render_pages(

@@ -14,6 +14,7 @@ from pathlib import Path
 from openssi.core.errors import Error
 from openssi.core.platforms import suite_named
 from openssi_build.project import Project
+from openssi_build.publish.contents import describe_untrusted
 from openssi_build.publish.publisher import name_some
 from openssi_build.publish.targets import registry
 from openssi_build.repository import freshness, snapshot_records, snapshots
@@ -179,6 +180,7 @@ def verify_repository(
     repository, say = project.settings.repository, project.say
     tree = published_tree.open_tree(where)
     keys = keyrings.read_public_keys(keyring, project.root, project.settings.signing)
+    earlier_snapshots.refuse_newer_tree(tree)
     _require_repository(tree, repository.suite)
     report = check_without_apt(tree, keys, project)
     if not keyring and not signers.verifies_with_development_key(project.settings.signing):
@@ -265,11 +267,11 @@ def _check_extras(
     tree: published_tree.DirectoryTree | published_tree.WebTree, keys: bytes, report: VerifyReport, project: Project
 ) -> None:
     """Check the files that only ``inv build-repo`` writes, in a tree whose signed Releases say that it did."""
-    if not report.numbered:
-        return
     numbers = earlier_snapshots.list_published_snapshots(tree)
     # A copy by a mirror program has none of these files.
     has_list = published_tree.read_tree_file(tree, snapshot_records.LIST) is not None
+    if not report.numbered and not has_list:  # a Release of format 1 does not say it
+        return
     if not (numbers and has_list) and any(published_tree.read_tree_file(tree, path) is not None for path in EXTRAS):
         report.faults.append(f"{snapshot_records.LIST}: does not list the snapshots, though Release is of one")
     if not numbers:
@@ -279,13 +281,15 @@ def _check_extras(
     except Error:  # reported already
         return
     kept = [number for number in numbers if number >= newest.oldest]  # a target has dropped ones for a while, too
-    report.faults += extras.find_extra_faults(tree, project.settings.repository, newest, kept, report.signed_by, keys)
+    report.faults += extras.find_extra_faults(
+        tree, project.settings.repository, newest, kept, report.signed_by, keys, say=project.say
+    )
     own = isinstance(tree, published_tree.DirectoryTree) and tree.top.resolve() == project.repo.resolve()
     missing = snapshot_records.find_missing_snapshot(numbers, newest)
     if missing and not own:  # from there, inv pull may have left out snapshots of a revoked key
         report.faults.append(f"{snapshot_records.DIRECTORY}/{missing}: missing, but snapshot {newest.number} names it")
-    # The records of held kernels are in the checkout's repository, and are published from there.
-    if own or isinstance(tree, published_tree.WebTree):
+    # The records of held kernels are in the checkout's repository, and are published from there since format 2.
+    if newest.format > 1 and (own or isinstance(tree, published_tree.WebTree)):
         packages = {key: stanza for each_suite in report.others.values() for key, stanza in each_suite.items()}
         report.faults += extras.find_kernel_faults(newest.kernels, project, packages | report.packages)
 
@@ -312,7 +316,7 @@ def _check_contents(
     if others:
         say(f"not checked: {len(others)} beside the repository: {name_some(others)}")
     if untrusted:
-        say(f"not checked: {len(untrusted)} that only snapshots of revoked keys may have: {name_some(untrusted)}")
+        say(f"not checked: {describe_untrusted(untrusted)}")
     elif not faults:
         say("every file of the repository follows from its signed Releases")
 
