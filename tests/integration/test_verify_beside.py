@@ -9,6 +9,7 @@ import shutil
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -224,6 +225,22 @@ def test_apt_is_served_the_checked_files_and_no_others(
     indexes = ["dists/trixie/InRelease", "./InRelease", str(index)]
     # The second time, for the other Debian, a link is in the place of the package.
     assert served == [*indexes, deb, *indexes]
+
+
+def test_a_release_that_expires_soon_is_one_warning_with_date_and_remedy(
+    project: Project, published: SignedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    newest, lines = read_newest_snapshot(published.repo), list[str]()
+    assert newest
+    monkeypatch.setattr(verifier, "_check_dependencies", lambda *_: None)
+    monkeypatch.setattr(verifier, "check_tree", partial(verifier.check_tree, now=newest.valid_until - 2 * 86400))
+    reader = replace(project, say=lines.append)
+    verifier.verify_repository(reader, str(published.repo), keyring=published.keyring, with_clients=False)
+    (warning,) = (line for line in lines if line.startswith("warning: "))
+    day = time.strftime("%F", time.gmtime(newest.valid_until))
+    assert re.fullmatch(
+        rf"warning: Release expires on {day} \S+ UTC, in 2\.0 days, .*: inv renew, then inv publish", warning
+    )
 
 
 def test_files_of_others_beside_the_repository_are_no_faults(project: Project, published: SignedRepository) -> None:

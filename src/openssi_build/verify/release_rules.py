@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -97,3 +98,14 @@ def describe_validity(release: Release, now: float) -> str:
     """Return a text for how long clients will trust ``release``."""
     until = parse_date_field(release.fields, "Valid-Until")
     return "no Valid-Until" if until is None else f"valid for {(until - now) / DAY_S:.1f} days more"
+
+
+def warn_of_expiry(release: Release, now: float) -> list[str]:
+    """Return a warning if ``release`` is in the last third of its validity; one that has expired is a fault instead."""
+    date, until = (parse_date_field(release.fields, name) for name in ("Date", "Valid-Until"))
+    if date is None or until is None or not 0 <= until - now <= (until - date) / 3:
+        return []
+    return [
+        f"Release expires on {time.strftime('%F %T UTC', time.gmtime(until))}, in {(until - now) / DAY_S:.1f} days, "
+        "and apt update then fails on every client: inv renew, then inv publish"
+    ]

@@ -56,6 +56,7 @@ class VerifyReport:
     origins: set[str] = field(default_factory=set)  # Origin of the Releases
     dates: dict[str, int] = field(default_factory=dict)  # of the Releases, by the prefix of the tree
     numbered: bool = False  # a Release is of a snapshot of `inv build-repo`
+    warnings: set[str] = field(default_factory=set)
 
     def add_faults(self, faults: Iterable[str]) -> list[str]:
         """Add the faults of files that have none yet; return those added."""
@@ -154,6 +155,7 @@ def _check_release(
             f"{prefix or './'}: {len(indexes.packages)} packages, {indexes.files} files with their {release.strongest}, "
             + release_rules.describe_validity(release, now)
         )
+        report.warnings.update(release_rules.warn_of_expiry(release, now))
         report.dates[prefix] = parse_date_field(release.fields, "Date") or 0
     if first:
         report.packages |= indexes.packages
@@ -185,7 +187,7 @@ def verify_repository(
     report = check_without_apt(tree, keys, project)
     if not keyring and not signers.verifies_with_development_key(project.settings.signing):
         report.faults += _find_older_state(tree, where, report, project)
-    for warning in _expiring_keys(keys, project.settings):
+    for warning in (*sorted(report.warnings), *_expiring_keys(keys, project.settings)):
         say(f"warning: {warning}")
     if (report.packages or report.others) and not report.faults:
         _check_dependencies(report, project)

@@ -44,6 +44,13 @@ def test_a_good_release_has_no_fault() -> None:
     assert (read.strongest, read.by_hash, len(read.indexes)) == ("SHA256", False, 2)
 
 
+@pytest.mark.parametrize(("days", "warns"), [(0, False), (19.9, False), (20, True), (30, True), (30.1, False)])
+def test_the_last_third_of_the_validity_is_a_warning(days: float, warns: bool) -> None:
+    read = release_rules.parse_release(text(Valid_Until=format_date(NOW + 30 * 86400)))
+    assert bool(release_rules.warn_of_expiry(read, NOW + days * 86400)) == warns
+    assert release_rules.warn_of_expiry(release_rules.parse_release(text()), NOW + days * 86400) == []
+
+
 @pytest.mark.parametrize(
     ("fields", "fault"),
     [
