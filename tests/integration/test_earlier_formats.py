@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.earlier_sites import EarlierSite, hash_files
+from support.earlier_sites import KERNEL, EarlierSite, hash_files
 from support.gpg_signer import EphemeralSigner
 from support.named_releases import export_release, read_named_releases
 from support.publishing import web_server
@@ -108,21 +109,23 @@ def test_its_clients_follow_each_task_with_nothing_done_by_hand(old: EarlierSite
         assert publish() == "5.0"
         old.inv("rollback 4")
         assert publish() == "4.0"
-    assert [snapshot.packages for snapshot in snapshots.read_snapshots(old.repo)[-3:]] == [4, 4, 3]
+    assert [snapshot.packages for snapshot in snapshots.read_snapshots(old.repo)[-3:]] == [5, 5, 4]
     assert "its pages" not in old.inv(f"verify-repo --quick {old.www}")
 
 
 def test_ci_releases_on_top_of_what_it_pulls(old: EarlierSite) -> None:
     old.inv("keys export --output " + str(old.root / "signing.asc"))
     edit_settings(old.root, "signing", {"keyring": "signing.asc"})
+    held = (old.repo / KERNEL).read_text()
     shutil.rmtree(old.repo)
-    assert "snapshot 5 with 3 packages" in old.inv("pull --from site")
+    assert "snapshot 5 with 4 packages" in old.inv("pull --from site")
+    assert (old.repo / KERNEL).read_text() == held
     old.inv("build-repo --unsigned", version="5.0")
     old.inv("sign")
     old.inv("verify-repo --quick")
     assert "left alone" not in old.inv("publish --to site")
     shutil.rmtree(old.repo)
-    assert "snapshot 6 with 3 packages" in old.inv("pull --from site")
+    assert "snapshot 6 with 4 packages" in old.inv("pull --from site")
     old.inv("rollback")
     assert snapshots.read_snapshot(old.repo, 7).note.startswith("back to 5")
     old.inv("publish --to site")
@@ -189,11 +192,16 @@ def test_unsigned_records_of_format_1_are_believed_only_as_far_as_releases_agree
         fault = f"{key}: does not follow from its Release" if name == "snapshot" else "does not follow from the signed"
         assert f"error: site: snapshots/5/{name}.json: {fault}" in site.inv("pull --from site", status=1)
         path.write_bytes(genuine)
+    held = (site.www / KERNEL).read_text()
+    for forged in (re.sub("[0-9a-f]{64}", "0" * 64, held, count=1), held.replace('"1.0"', '"0.9"'), "files = 1"):
+        (site.www / KERNEL).write_text(forged)
+        assert f"{KERNEL}: holds a kernel that no signed index names" in site.inv("pull --from site", status=1)
+    (site.www / KERNEL).write_text(held)
     assert not site.repo.exists()
     edit_json(site.www / "snapshots/5/snapshot.json", lambda record: record.update(packages=99))
     site.inv("pull --from site")
     site.inv("build-repo", version="5.0")
-    assert snapshots.read_snapshot(site.repo, 6).packages == 3
+    assert snapshots.read_snapshot(site.repo, 6).packages == 4
 
 
 def test_a_snapshot_of_format_1_cannot_pass_for_a_later_one(made_by: Callable[[str], EarlierSite]) -> None:

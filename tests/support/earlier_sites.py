@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 from openssi.core import run
+from openssi.core.digests import hash_file
 from openssi_build import build
+from openssi_build.boot.qualified_kernels import HeldKernel
 from openssi_build.publish.tree import read_tree
 from openssi_build.settings import edit_settings
 from openssi_build.tasks import decorator
@@ -22,12 +24,22 @@ from openssi_build.verify import verifier
 from support.repositories import SmallRepository, list_pool
 from support.tools import ROOT
 
+KERNEL = "kernels/trixie-amd64.toml"
 _OF_CHECKOUT = ("debian", "kernels", "packaging/derived")  # earlier releases ran in a checkout only
 
 
 def hash_files(top: Path) -> dict[str, str]:
     """Return the SHA256 of each file of the repository ``top`` by its path."""
     return {path: item.sha256 for path, item in read_tree(top).items()}
+
+
+def _make_kernel(maker: SmallRepository) -> None:
+    """Make two packages of ours, and the record that holds them as if they were a kernel's."""
+    debs = [maker.deb(name, changes="* First") for name in ("openssi-tools", "openssi-netboot")]
+    hashes = {deb.name: hash_file(deb) for deb in debs}
+    held = HeldKernel("openssi-netboot", "trixie", "amd64", "1.0", "openssi-tools", "1.0", hashes)
+    (maker.base / KERNEL).parent.mkdir()
+    (maker.base / KERNEL).write_text(held.toml())
 
 
 class EarlierSite:
@@ -48,13 +60,13 @@ class EarlierSite:
         return EarlierSite(root)
 
     def make_results(self, version: str) -> Path:
-        """Return a directory with what a build makes: ``version`` of a package, its source and boot images, and two that stay."""
+        """Return a directory with what a build makes: ``version`` of a package, its source and boot images, and some that stay."""
         maker = SmallRepository(self.root / "builds" / version)
         maker.deb("openssi", version, "all", changes="* New")
         maker.source("openssi", version, ["openssi"])
         maker.images(f"6.12-{version}")
         if not (lasting := self.root / "builds/lasting").exists():
-            SmallRepository(lasting).deb("openssi-tools", changes="* First")
+            _make_kernel(SmallRepository(lasting))
             SmallRepository(lasting).source("procps", "1.0", ["procps"])
         shutil.copytree(lasting, maker.base / "lasting")
         return maker.base

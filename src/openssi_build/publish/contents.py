@@ -142,6 +142,7 @@ class PublishedContents:
         """Derive all files from the Releases, and check the indexes; raises Error naming the first file at fault."""
         self._fetch_indexes()
         self._fetch_unnamed_changes()
+        self._fetch_unnamed_kernels()
         self._fetch_public()
         self.files = self._image_files() | self._pool_files()
 
@@ -322,6 +323,20 @@ class PublishedContents:
             if not first_format.are_changes_signed(changes, packages, before):
                 raise self._changed(path, "does not follow from the signed indexes")
             before = packages
+
+    def _fetch_unnamed_kernels(self) -> None:
+        """Download the records of held kernels if the newest snapshot has format 1, and compare them with the indexes."""
+        paths = (
+            list(filter(first_format.KERNEL_PATH.fullmatch, self.listing)) if self.signed[-1].record.format == 1 else []
+        )
+        self._fetch_unchecked(paths, limit=LARGEST_RECORD)
+        for path in paths:
+            stanzas = (stanza for signed_snapshot in self.signed for stanza in signed_snapshot.stanzas)
+            if not first_format.is_kernel_signed((self.top / path).read_bytes(), stanzas):
+                raise Error(
+                    f"{self.target.name}: {path}: holds a kernel that no signed index names",
+                    hint="build and publish where inv qualify was run, or remove it there",
+                )
 
     def _fetch_public(self) -> None:
         """Download the files by which clients find the newest snapshot, and index files by their hash.

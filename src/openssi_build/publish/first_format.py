@@ -1,4 +1,4 @@
-"""Published snapshots of format 1, whose Releases name neither snapshot.json nor changes.json.
+"""Published snapshots of format 1, whose Releases name neither snapshot.json, changes.json nor the records of held kernels.
 
 They are never rewritten, for a published file does not change. Their records are believed as far as the signed Releases and
 indexes say the same; the numbers of packages are only shown.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import tomllib
 from collections.abc import Collection, Iterable, Mapping, Set
 
 from openssi.core.errors import Error
@@ -21,6 +22,7 @@ from openssi_build.signing.signed_text import SignedText
 
 SignedPackages = Mapping[tuple[str, ...], Set[str]]  # the files of each package, by name, version and architecture
 _RECORD_PATH = re.compile(rf"{snapshot_records.DIRECTORY}/({snapshot_records.NUMBER.pattern})/{re.escape(RECORD)}")
+KERNEL_PATH = re.compile(rf"{snapshots.KERNELS}/[a-z0-9][a-z0-9.+-]*\.toml")
 _WORD = re.compile(r"[A-Za-z0-9.+~:_-]+")
 
 
@@ -74,6 +76,20 @@ def are_changes_signed(changes: PublishChanges, packages: SignedPackages, before
 
     sides = zip(changes, (packages, before), strict=True)
     return all(not change.place and is_among(change, signed) for side, signed in sides for change in side)
+
+
+def is_kernel_signed(record: bytes, stanzas: Iterable[bytes]) -> bool:
+    """Return True if the ``record`` of a held kernel has exactly the files that ``stanzas`` have for its two packages."""
+    try:
+        held = tomllib.loads(record.decode())
+        names = ((held["package"], held["version"]), (held["image"], held["image-version"]))
+        identities = {tuple(word.encode() for word in (*name, held["architecture"])) for name in names}
+        digests = sorted(held["files"].values())
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return False
+    packages = (stanza for stanza in stanzas if own_stanzas.stanza_identity(stanza) in identities)
+    signed = {digest for stanza in packages for _, _, digest in own_stanzas.stanza_files(stanza)}
+    return len(signed) == len(identities) and digests == sorted(signed)
 
 
 def find_unrecorded_files(target: Target, listing: Collection[str]) -> set[str]:

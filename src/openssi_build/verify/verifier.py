@@ -290,7 +290,8 @@ def _check_extras(
     missing = snapshot_records.find_missing_snapshot(numbers, newest)
     if missing and not own:  # from there, inv pull may have left out snapshots of a revoked key
         report.faults.append(f"{snapshot_records.DIRECTORY}/{missing}: missing, but snapshot {newest.number} names it")
-    # The records of held kernels are in the checkout's repository, and are published from there since format 2.
+    # The records of held kernels are in the checkout's repository, and are published from there; format 1 has them
+    # in no snapshot.
     if newest.format > 1 and (own or isinstance(tree, published_tree.WebTree)):
         packages = {key: stanza for each_suite in report.others.values() for key, stanza in each_suite.items()}
         report.faults += extras.find_kernel_faults(newest.kernels, project, packages | report.packages)

@@ -1,11 +1,12 @@
 """Run tasks of an earlier release on a site, one for each line of standard input: earlier_inv.py TREE SITE.
 
-PYTHONPATH must be TREE/src. A line ``next DIRECTORY`` names the packages and boot images that `build-repo` takes for its results,
+PYTHONPATH must be TREE/src. A line ``next DIRECTORY`` names the packages, kernels and boot images that `build-repo` takes for its results,
 ``date SECONDS`` sets SOURCE_DATE_EPOCH.
 """
 
 import importlib.util
 import os
+import shutil
 import sys
 import time
 from pathlib import Path
@@ -33,6 +34,7 @@ else:
 
 def take_results(made):
     made.packages += sorted(path for path in results.rglob("*") if path.suffix in (".deb", ".dsc"))
+    shutil.copytree(results / "lasting/kernels", made.repo / "kernels", dirs_exist_ok=True)
     for images in results.glob("images/*"):
         (images / "SHA256SUMS.gpg").write_bytes(
             made.signer.detach((images / "SHA256SUMS").read_bytes(), int(time.time()))
