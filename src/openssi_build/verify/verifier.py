@@ -282,9 +282,11 @@ def _check_extras(
         newest = earlier_snapshots.read_published_snapshot(tree, numbers[-1], keys)
     except Error:  # reported already
         return
-    kept = [number for number in numbers if number >= newest.oldest]  # a target has dropped ones for a while, too
+    shown_numbers = [
+        number for number in numbers if number >= newest.oldest
+    ]  # a target has dropped ones for a while, too
     report.faults += extras.find_extra_faults(
-        tree, project.settings.repository, newest, kept, report.signed_by, keys, say=project.say
+        tree, project.settings.repository, newest, shown_numbers, report.signed_by, keys, say=project.say
     )
     own = isinstance(tree, published_tree.DirectoryTree) and tree.top.resolve() == project.repo.resolve()
     missing = snapshot_records.find_missing_snapshot(numbers, newest)

@@ -24,11 +24,13 @@ spec.loader.exec_module(tasks)
 if hasattr(tasks, "ROOT"):  # d9b02a3
     from openssi_build.repository import Images
 
+    describe_images = Images
     tasks.ROOT, tasks.OUT = site, site / "out"
 else:
-    from openssi_build.repository.image_versions import PublishedImages as Images
+    from openssi_build.repository.image_versions import PublishedImages
     from openssi_build.tasks import decorator
 
+    describe_images = PublishedImages
     decorator.ROOT = site
 
 
@@ -40,7 +42,7 @@ def take_results(made):
             made.signer.detach((images / "SHA256SUMS").read_bytes(), int(time.time()))
         )
         names = tuple(str(path.relative_to(images)) for path in images.rglob("*") if path.is_file())
-        made.images.append(Images(images, names, "amd64", images.name))
+        made.images.append(describe_images(images, names, "amd64", images.name))
     return results.name
 
 
