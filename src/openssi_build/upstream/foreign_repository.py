@@ -6,9 +6,11 @@ import contextlib
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, combinations
 from pathlib import Path
 
 from debian.deb822 import Deb822
+from debian.debian_support import version_compare
 
 from openssi.core.errors import Error, redact_passwords
 from openssi.core.run import output, run_status
@@ -18,6 +20,7 @@ _TIMEOUT = 3600
 _AT_ONCE = 1000  # words of a command
 _EXPECTED = "expected a .sources file with URIs, Suites, Components and Signed-By: README.publishing has one"
 _UNSIGNED = ("Trusted", "Allow-Insecure", "Allow-Weak", "Allow-Downgrade-To-Insecure")  # sources.list(5)
+_DIGESTS = ("SHA512", "SHA256", "MD5sum", "Checksums-Sha512", "Checksums-Sha256", "Files")
 _NEEDED = {"Packages": ("Package", "Version", "Architecture"), "Sources": ("Package", "Version")}
 
 
@@ -27,7 +30,8 @@ def download_repository(
     """Download all packages of the deb822 file ``sources`` into ``directory``; return the .deb and .dsc files, sorted, by component.
 
     Of binary packages only those for ``architectures`` are taken, and those for all; ``say`` prints the number of the others.
-    Raises Error with apt's reason, and unless ``sources`` names one suite, whose signature apt checks, and which has packages.
+    Raises Error with apt's reason, and unless ``sources`` names one suite, whose signature apt checks, and which has packages,
+    each version as one file.
     """
     text = _read_sources(sources)
     places: dict[str, Path] = {}  # the directory of each component; that of a plain directory has no name
@@ -44,17 +48,30 @@ def download_repository(
             _run_apt(root, place, command, sources, words[component])
             copy_linked_sources(place)
 
+    binaries: dict[Path, list[tuple[str, Deb822]]] = {}  # by the root of the apt of an architecture
     for architecture in architectures:
         root = _update_lists(directory, text, architecture, sources)
         packages = list(_read(root, "Packages", sources))
         identities |= _identify(packages)
+        # A flat repository has those of all architectures.
+        binaries[root] = [entry for entry in packages if entry[1]["Architecture"] in ("all", architecture)]
+    source_packages = list(_read(root, "Sources", sources))
+    twins = [
+        *_find_twins(chain(*binaries.values()), are_sources=False),
+        *_find_twins(source_packages, are_sources=True),
+    ]
+    if twins:
+        raise Error(
+            f"{sources}: different files of one version, of which apt would take any: {'; '.join(dict.fromkeys(twins))}",
+            hint="have one removed there, or leave its component out; or download the right ones, and inv add DIRECTORY",
+        )
+    for root, packages in binaries.items():
         download(root, ["download"], (
             (component, f"{package['Package']}:{package['Architecture']}={package['Version']}")
             for component, package in packages
-            if package["Architecture"] in ("all", architecture)  # a flat repository has those of all architectures
         ))  # fmt: skip
     download(root, ["source", "--download-only", "--only-source"], (
-        (component, f"{package['Package']}={package['Version']}") for component, package in _read(root, "Sources", sources)
+        (component, f"{package['Package']}={package['Version']}") for component, package in source_packages
     ))  # fmt: skip
     for architecture in sorted(_list_architectures(root) - {"all", "source", *architectures}):
         with contextlib.suppress(Error):  # a partial mirror lacks them
@@ -70,6 +87,30 @@ def download_repository(
         component: sorted(path for path in place.iterdir() if path.suffix in (".deb", ".ddeb", ".dsc"))
         for component, place in places.items()
     }
+
+
+def _find_twins(packages: Iterable[tuple[str, Deb822]], *, are_sources: bool) -> Iterator[str]:
+    """Yield name, version and places of each two different files among ``packages`` that apt takes for one package."""
+    by_name: dict[tuple[str, tuple[int, ...]], list[tuple[str, Deb822]]] = {}
+    for _, package in packages:
+        # The files of sources have no epoch in their names, and go into one directory.
+        version = package["Version"].split(":", 1)[-1] if are_sources else package["Version"]
+        numbers = tuple(filter(None, map(int, re.findall("[0-9]{1,99}", version))))  # the same in equal versions
+        by_name.setdefault((package["Package"], numbers), []).append((version, package))
+    for (version, one), (other_version, other) in chain(*(combinations(own, 2) for own in by_name.values())):
+        architectures = set() if are_sources else {one["Architecture"], other["Architecture"]} - {"all"}
+        fields = [field for field in _DIGESTS if field in one and field in other]
+        differs = any(sorted(one[field].split()) != sorted(other[field].split()) for field in fields)
+        if differs and len(architectures) < 2 and _are_one_version(version, other_version):
+            places = (entry.get("Filename") or f"the source in {entry.get('Directory', '.')}" for entry in (one, other))
+            yield f"{one['Package']} {one['Version']}: {' and '.join(places)}"
+
+
+def _are_one_version(one: str, other: str) -> bool:
+    try:
+        return one == other or version_compare(one, other) == 0
+    except ValueError:  # the publish refuses it
+        return False
 
 
 def _read_sources(sources: Path) -> str:
