@@ -16,6 +16,7 @@ from openssi.core.errors import Error
 from openssi_build.project import Project
 from openssi_build.repository import pool
 from openssi_build.repository.formats import control, deb, deb822
+from openssi_build.repository.refusals import Refusals
 
 PACKAGES = (".deb", ".ddeb", ".udeb", ".dsc")  # Ubuntu calls packages of debug symbols .ddeb
 _EXPECTED = "expected a .deb, a .dsc, a .changes or a directory of them"
@@ -58,18 +59,24 @@ def find_packages(project: Project, paths: Iterable[Path], suite: str, component
 
     ``paths`` are packages, .changes files, and directories with all of these below them. A line is printed for each package of Debian's
     installer that is left out of a directory or a .changes. Raises Error for a path without packages, and for a file that differs from
-    its .changes.
+    its .changes; for several of them after a line for each.
     """
     pairs: list[_Listed] = []
+    refusals = Refusals(project.say)
     for path in paths:
-        packages = _list_packages(path.absolute())
+        try:
+            packages = _list_packages(path.absolute(), refusals)
+        except Error as problem:
+            refusals.note(problem)
+            continue
         if not packages:
-            raise Error(f"{path}: no packages in it", hint=_EXPECTED)
+            refusals.note(Error(f"{path}: no packages in it", hint=_EXPECTED))
         for package, changes in packages:
             if package != path.absolute() and package.suffix != ".dsc" and _is_for_installer(package):
                 project.say(f"{package}: left out: a package of Debian's installer")
             else:
                 pairs.append((package, changes))
+    refusals.raise_any()
     listed_packages = {package for package, changes in pairs if changes}
     pairs = [(package, changes) for package, changes in pairs if changes or package not in listed_packages]
     lists = dict.fromkeys(changes for _, changes in pairs)
@@ -99,25 +106,28 @@ def _choose_place(project: Project, changes: Path | None, suite: str, component:
 
 
 def _is_for_installer(path: Path) -> bool:
-    archive, _ = pool.load_file(path)
-    text = deb.read_control(archive, deb.find_members(archive, str(path))[0], str(path))
-    text = text.decode("latin-1").encode()  # whether its encoding is accepted is decided later
-    return control.is_for_installer(deb822.parse_stanza(text, str(path)))
+    try:
+        archive, _ = pool.load_file(path)
+        text = deb.read_control(archive, deb.find_members(archive, str(path))[0], str(path))
+        text = text.decode("latin-1").encode()  # whether its encoding is accepted is decided later
+        return control.is_for_installer(deb822.parse_stanza(text, str(path)))
+    except Error:
+        return False  # the publish refuses it, with all others
 
 
-def _list_packages(path: Path) -> list[_Listed]:
+def _list_packages(path: Path, refusals: Refusals) -> list[_Listed]:
     """Return the packages that ``path`` is, lists or holds; one that a .changes in a directory lists is there twice."""
     if path.is_dir():
         files = sorted(file for file in path.rglob("*") if file.is_file())
         lists = [file for file in files if file.suffix == ".changes"]
         listed_files: list[_Listed] = [
-            (file, changes) for changes in lists for file in _read_changes(changes, whole=False)
+            (file, changes) for changes in lists for file in _read_changes(changes, refusals, whole=False)
         ]
         return [*listed_files, *((file, None) for file in files if file.suffix in PACKAGES)]
     if not path.exists():
         raise Error(f"{path}: no such file", hint=_EXPECTED)
     if path.suffix == ".changes":
-        return [(file, path) for file in _read_changes(path, whole=True)]
+        return [(file, path) for file in _read_changes(path, refusals, whole=True)]
     if path.suffix not in PACKAGES:
         raise Error(
             f"{path}: not a package", hint="inv add --from takes it" if path.suffix == ".sources" else _EXPECTED
@@ -125,8 +135,8 @@ def _list_packages(path: Path) -> list[_Listed]:
     return [(path, None)]
 
 
-def _read_changes(path: Path, *, whole: bool) -> Iterator[Path]:
-    """Yield the packages that a .changes lists, deb-changes(5), each compared with its size and hash there; ``whole``: none may lack."""
+def _read_changes(path: Path, refusals: Refusals, *, whole: bool) -> Iterator[Path]:
+    """Yield the packages that a .changes lists, deb-changes(5), and note those of another size or hash; ``whole``: none may lack."""
     try:
         changes = Changes(bytes(pool.load_file(path)[0]))
         listed_files = [(path.with_name(entry["name"]), entry) for entry in changes.get("Checksums-Sha256", [])]
@@ -135,11 +145,12 @@ def _read_changes(path: Path, *, whole: bool) -> Iterator[Path]:
     for file, entry in listed_files:
         if file.parent != path.parent or file.suffix not in PACKAGES:
             continue
-        if not os.path.lexists(file):
-            if not whole:
-                continue
-            raise Error(f"{file}: missing, though {path.name} lists it")
-        content, _ = pool.load_file(file)
-        if str(len(content)) != entry["size"] or sha256(content).hexdigest() != entry["sha256"]:
-            raise Error(f"{file}: size or SHA256 differs from {path.name}")
+        if os.path.lexists(file):
+            content, _ = pool.load_file(file)
+            if str(len(content)) != entry["size"] or sha256(content).hexdigest() != entry["sha256"]:
+                refusals.note(Error(f"{file}: size or SHA256 differs from {path.name}"))
+        elif whole:
+            refusals.note(Error(f"{file}: missing, though {path.name} lists it"))
+        else:
+            continue
         yield file

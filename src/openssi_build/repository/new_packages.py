@@ -6,10 +6,10 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from openssi.core.errors import Error
 from openssi_build.repository import pool
 from openssi_build.repository.file_notes import format_note, note_file, read_note_lines, write_note_lines
 from openssi_build.repository.pool import IncomingPackage
+from openssi_build.repository.refusals import Refusals
 from openssi_build.settings import RepositorySettings
 
 
@@ -35,27 +35,24 @@ class NewPackageReader:
             write_note_lines(self._path, self._notes.values())
 
     def read_packages(
-        self, new: pool.NewFiles, published: Mapping[str, Mapping[str, str]]
+        self, new: pool.NewFiles, published: Mapping[str, Mapping[str, str]], refusals: Refusals | None = None
     ) -> dict[str, list[IncomingPackage]]:
         """Read the files ``new`` that are not ``published``, hashes by path; both are by SUITE/COMPONENT.
 
-        Raises Error if some can't be published, after a line for each.
+        Raises Error if some can't be published, after a line for each; with ``refusals`` they are noted there, and left out.
         """
         packages: dict[str, list[IncomingPackage]] = {}
-        faults: list[Error] = []
+        faults = refusals or Refusals(self._say)
         for place, origins in new.items():
             names = self._list_unread(origins, published.get(place, {}))
             packages[place], refused = pool.read_incoming_packages(names, self._top, self._settings.places[place])
-            faults += refused
+            for fault in refused:
+                faults.note(fault)
             for file in (package.incoming[0] for package in packages[place]):
                 if not file.origin.startswith(self._top):
                     self._notes[file.origin] = format_note(file.origin, file.note)
-        if len(faults) > 1:
-            for fault in faults:
-                self._say(f"refused: {fault}")
-            raise Error(f"{len(faults)} packages are refused", hint="nothing was published")
-        for fault in faults:
-            raise fault
+        if refusals is None:
+            faults.raise_any()
         return packages
 
     def _list_unread(self, origins: Sequence[str | Path], published: Mapping[str, str]) -> list[str]:

@@ -127,6 +127,14 @@ def place_files(
     return placed
 
 
+def refuse_taken_names(repository: Path, added: Sequence[IncomingPackage]) -> None:
+    """Raise Error if a file of ``added`` has the name of another of them, or of one in the pool, and other content."""
+    plan.refuse_shared_paths(added)
+    for file in chain.from_iterable(package.incoming for package in added):
+        if file.origin != (target := f"{repository}/{file.path}") and os.path.lexists(target):
+            _note_equal_file(file, pool.find_pool_file(repository, file.path))
+
+
 def _note_equal_file(file: IncomingFile, target: Path) -> FileNote:
     archive, status = pool.load_file(target)
     if sha256(archive).hexdigest() != file.note.sha256:

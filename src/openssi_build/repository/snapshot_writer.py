@@ -35,6 +35,7 @@ from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.store import COMPRESSIONS, ChunkStore
 from openssi_build.repository.new_packages import NewPackageReader
 from openssi_build.repository.pool import IncomingPackage
+from openssi_build.repository.refusals import PlacedPackages, Refusals
 from openssi_build.repository.snapshot_records import PublishChanges, Snapshot
 from openssi_build.settings import DAY_S, RepositorySettings
 
@@ -171,23 +172,16 @@ class SnapshotWriter:
         places = [place for place in new if new[place] and self.checks_pool]
         published = {place: self.files.select(tables.select_place(edited, place)) for place in places}
         names: set[bytes] = set()
+        refusals = Refusals(self.say)
         for part in parts or pool.split_by_name(new):
-            packages = self.reader.read_packages(part, published)
+            packages = self.reader.read_packages(part, published, refusals)
             new_names = {package.identity[0] for package in chain.from_iterable(packages.values())}
             if not names.isdisjoint(new_names):  # a file is not called by its package
                 return self._plan_packages(new, foreign, [new])
             names |= new_names
             if not self.checks_pool:  # new files may have the paths of these, or be taken from them
                 self.files.check_packages(self.repo, self.tables, new_names)
-            self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
-            if len(self.settings.places) > 1:
-                plan.refuse_clashes(edited, packages)
-            place_plans = {
-                place: plan.plan_packages(
-                    self.repo, tables.select_place(edited, place), incoming, self.settings.places[place]
-                )
-                for place, incoming in packages.items()
-            }
+            place_plans = refusals.try_plan(packages, partial(self._plan_part, edited, foreign)) or {}
             edited = self._edit(place_plans, edited)
             for place in place_plans:
                 plans[place].extend(place_plans[place])
@@ -196,7 +190,24 @@ class SnapshotWriter:
                 self.store.prune(chunk.name for table in used for chunk in table.chunks)
             packages.clear()  # else they stay in memory while the next part is read
             place_plans.clear()
+        refusals.raise_any()
         return plans, edited
+
+    def _plan_part(
+        self, edited: Mapping[str, IndexTable], foreign: Set[str], packages: PlacedPackages
+    ) -> dict[str, plan.PackagePlan]:
+        """Return the plans that add ``packages`` to the tables ``edited``; raises Error for the first one that is refused."""
+        self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
+        if len(self.settings.places) > 1:
+            plan.refuse_clashes(edited, packages)
+        plans = {
+            place: plan.plan_packages(
+                self.repo, tables.select_place(edited, place), incoming, self.settings.places[place]
+            )
+            for place, incoming in packages.items()
+        }
+        placing.refuse_taken_names(self.repo, [package for own in plans.values() for package in own.added])
+        return plans
 
     def _check_allowed(self, packages: Sequence[IncomingPackage], foreign: Set[str]) -> None:
         """Raise Error for a package that is withdrawn or not allowed; see plan.check_names() and RepositoryWriter."""
