@@ -148,9 +148,9 @@ def _read_changes(path: Path, refusals: Refusals, *, whole: bool) -> Iterator[Pa
         if os.path.lexists(file):
             content, _ = pool.load_file(file)
             if str(len(content)) != entry["size"] or sha256(content).hexdigest() != entry["sha256"]:
-                refusals.note(Error(f"{file}: size or SHA256 differs from {path.name}"))
+                refusals.note(Error(f"{file}: size or SHA256 differs from {path.name}"), file=str(file))
         elif whole:
-            refusals.note(Error(f"{file}: missing, though {path.name} lists it"))
+            refusals.note(Error(f"{file}: missing, though {path.name} lists it"), file=str(file))
         else:
             continue
         yield file

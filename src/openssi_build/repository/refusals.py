@@ -21,11 +21,11 @@ class Refusals:
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
-        self._faults: dict[str, tuple[Error, int]] = {}  # by text, each with the number of packages that it names
+        self._faults: dict[str, tuple[Error, int]] = {}  # by file or text, each with the number of packages that it names
 
-    def note(self, fault: Error, count: int = 1) -> None:
-        """Add a ``fault`` that names ``count`` packages, unless it is known."""
-        self._faults.setdefault(str(fault), (fault, count))
+    def note(self, fault: Error, count: int = 1, *, file: str = "") -> None:
+        """Add a ``fault`` that names ``count`` packages, unless it is known, or another one of that ``file``."""
+        self._faults.setdefault(file or str(fault), (fault, count))
 
     def try_plan(self, packages: PlacedPackages, make_plan: Callable[[PlacedPackages], Plan]) -> Plan | None:
         """Return the plan for ``packages``; None if ``make_plan``, which writes nothing, refuses some: each of them is noted."""
@@ -52,8 +52,8 @@ class Refusals:
     def raise_any(self) -> None:
         """Raise the only fault; of several print a line for each, and raise Error with their number."""
         if len(self._faults) > 1:
-            for text in self._faults:
-                self._say(f"refused: {text}")
+            for fault, _ in self._faults.values():
+                self._say(f"refused: {fault}")
             total = sum(count for _, count in self._faults.values())
             raise Error(f"{total} packages are refused", hint="nothing was published")
         for fault, _ in self._faults.values():
