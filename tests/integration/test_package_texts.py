@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import gzip
+import random
 import re
 import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
-from support.gpg_signer import EphemeralSigner
+from support.gpg_signer import EphemeralSigner, PlainSigner
 from support.publishing import SignedRepository, web_server
 from support.tools import exhaustive_except, needs
 
@@ -108,7 +110,7 @@ def test_apt_prints_the_changelog_of_each_package(site: Site, debian: str, cache
             assert [entry for entry in re.findall(r"\* In (.*)\.", outcome.text) if entry in entries] == entries
 
 
-@pytest.mark.parametrize("most", [300, 1], ids=["one page", "many pages"])
+@pytest.mark.parametrize("most", [pytest.param(300, marks=pytest.mark.exhaustive), 1])
 def test_the_texts_follow_the_packages_to_the_target(site: Site, most: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(web_page, "_MOST", most)
     site.add_to("trixie/main", site.package("tool", "1"), site.package("openssi-doc", "9", INSTALL="nine", old="x"))
@@ -125,6 +127,29 @@ def test_the_texts_follow_the_packages_to_the_target(site: Site, most: int, monk
     site.upload()
     assert not (site.www / "changelogs").exists()
     assert b"Changelogs:" not in (site.www / "InRelease").read_bytes()
+
+
+def test_a_publish_changes_the_texts_of_its_packages_and_all_are_right(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(web_page, "_MOST", 1)
+    site.signer, chance = PlainSigner(), random.Random(1)
+    site.add_to("trixie/main", site.package("first", "1"), site.package("openssi-doc", "1", INSTALL="the guide"))
+    names = ("liba", "bb", "bb-c")
+    for step in range(1, 25):
+        name, source = chance.choice(names), chance.choice(names)
+        package = site.package(name, f"1.{step}", "" if name == source else f"{source} (1.{step // 4})")
+        with monkeypatch.context() as patch:
+            patch.setattr(web_page, "render_pages", Mock(side_effect=AssertionError))
+            snapshot = site.add_to(chance.choice(("trixie/main", "trixie/extra", "testing/main")), package)
+            if step % 5 == 0:
+                snapshot = replace(site.writer, pages=True).withdraw(name, f"1.{step}", "broken")
+            if step % 7 == 0:
+                snapshot = replace(site.writer, pages=True).republish(snapshot.number - 3)
+        pages = web_page.render_pages(site.repo, snapshot, site.settings, (), b"")
+        paths = (*site.repo.glob("changelogs/**/*.changelog"), *site.repo.glob("openssi-doc/*"))
+        written = {str(path.relative_to(site.repo)): path.read_text() for path in paths}
+        assert written == {path: text for path, text in pages if "/" in path}
 
 
 def test_a_text_that_no_signed_package_has_is_a_fault(site: Site) -> None:

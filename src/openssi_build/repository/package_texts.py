@@ -8,8 +8,9 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from functools import cmp_to_key
+from itertools import chain
 from pathlib import Path
 
 from openssi.core import files
@@ -17,7 +18,8 @@ from openssi_build.repository import plan, pool, retired
 from openssi_build.repository.formats import changelog, deb, own_stanzas, release
 from openssi_build.repository.formats.own_release import read_own_release
 from openssi_build.repository.index import tables
-from openssi_build.repository.snapshot_records import Snapshot
+from openssi_build.repository.index.chunks import IndexTable
+from openssi_build.repository.snapshot_records import PublishChanges, Snapshot
 from openssi_build.repository.suite_sections import is_shown
 
 MANUAL = "openssi-doc"  # the package, and the directory with its pages
@@ -28,6 +30,7 @@ _NAME = r"[0-9A-Za-z][0-9A-Za-z_.+~:-]{0,239}"  # as long as one in the pool
 TEXT_PATH = re.compile(
     rf"{changelog.DIRECTORY}/(?:(?:{_NAME}/){{0,3}}|(?:{_NAME}/){{3}}(?={_NAME}$).+\.changelog)|{MANUAL}/(?:{_NAME}\.html)?"
 )
+_FEW = 100  # changed packages, whose siblings are searched; for more, reading all is quicker
 _PAGES = b"usr/share/doc/openssi/html/"
 
 TableItems = Mapping[str, Iterable[bytes]]  # by SUITE/COMPONENT/TABLE; the first component of the first suite is first
@@ -109,10 +112,62 @@ def list_package_texts(repo: Path, snapshot: Snapshot, items: TableItems) -> set
     return {*filter(TEXT_PATH.fullmatch, paths), *dict(render_manual(repo, items))}
 
 
-def write_package_texts(repo: Path, texts: Mapping[str, str]) -> None:
-    """Make ``texts``, by path, the only ones of ``repo``; files that are up to date are not touched."""
+def update_package_texts(
+    repo: Path, snapshot: Snapshot, published: Mapping[str, IndexTable], changes: PublishChanges
+) -> None:
+    """Write the texts that ``snapshot``, with the tables ``published``, changes; ``repo`` has those of the one before."""
+    shown = {name: table for name, table in published.items() if is_shown(name)}
+    if any(change.package == MANUAL for change in chain(*changes)):
+        write_package_texts(repo, dict(render_manual(repo, _find_items(shown, {MANUAL}))), [MANUAL])
+    if not announces_changelogs(repo, snapshot):
+        return
+    sources = _find_changed_sources(repo, shown, changes)
+    if sources is None:
+        items = {name: list(table.items()) for name, table in shown.items()}
+        write_package_texts(repo, dict(render_changelogs(items)), [changelog.DIRECTORY])
+    elif sources:
+        items = _find_items(shown, sources | _find_binaries(shown, sources))
+        texts = {path: text for path, text in render_changelogs(items) if path.split("/")[3] in sources}
+        components = {name.split("/")[1] for name in shown}
+        paths = (
+            changelog.format_changelog_path(component, source, "") for component in components for source in sources
+        )
+        write_package_texts(repo, texts, [path.rpartition("/")[0] for path in paths])
+
+
+def _find_items(shown: Mapping[str, IndexTable], names: Set[str]) -> dict[str, list[bytes]]:
+    keys = [name.encode() for name in names]
+    return {name: list(chain.from_iterable(table.find(keys).values())) for name, table in shown.items()}
+
+
+def _find_changed_sources(repo: Path, shown: Mapping[str, IndexTable], changes: PublishChanges) -> set[str] | None:
+    """Return the sources of the binary packages of ``changes``; None if all changelogs are to be made again."""
+    added, dropped = ([one for one in own if one.architecture not in ("source", "images")] for own in changes)
+    if len(added) + len(dropped) > _FEW or not (repo / changelog.DIRECTORY).is_dir():
+        return None
+    items = _find_items(shown, {change.package for change in added})
+    stanzas = chain.from_iterable(items[name] for name in items if tables.has_stanzas(name))
+    sources = {own_stanzas.stanza_source(stanza)[0].decode() for stanza in stanzas}
+    for change in dropped:  # its stanza is gone, but the pool names the source, if it is laid out as Debian's
+        parts = "".join(change.paths[:1]).split("/")
+        if len(parts) != 5 or not repo.joinpath(changelog.DIRECTORY, *parts[1:4]).is_dir():
+            return None
+        sources.add(parts[3])
+    return sources
+
+
+def _find_binaries(shown: Mapping[str, IndexTable], sources: Set[str]) -> set[str]:
+    """Return the packages that name one of ``sources``; those that are called like their source need not."""
+    field = re.compile(rb"\nSource:\s*(?:%s)[\s(]" % b"|".join(re.escape(source.encode()) for source in sources))
+    texts = chain.from_iterable(table.texts() for name, table in shown.items() if tables.has_stanzas(name))
+    stanzas = (text[: match.start()].rpartition(b"\n\n")[2] for text in texts for match in field.finditer(text))
+    return {own_stanzas.stanza_value(stanza, b"Package").decode() for stanza in stanzas}
+
+
+def write_package_texts(repo: Path, texts: Mapping[str, str], directories: Iterable[str] = _DIRECTORIES) -> None:
+    """Make ``texts``, by path, the only ones in ``directories`` of ``repo``; files that are up to date are not touched."""
     missing = set(texts)
-    tops = [files.path_below(repo, f"{name}/any").parent for name in _DIRECTORIES]  # refuses a link
+    tops = [files.path_below(repo, f"{name}/any").parent for name in directories]  # refuses a link
     for directory, _, names in (row for top in tops for row in os.walk(top, topdown=False)):
         paths = {directory.removeprefix(f"{repo}/") + f"/{name}" for name in names}
         for path in paths:

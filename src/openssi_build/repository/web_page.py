@@ -37,7 +37,7 @@ _MOST = 300  # packages on the main page
 _MEAN = 100  # packages on a page of their own
 _NAMES = re.compile(rb"\n\nPackage: (.*)")
 
-_NAMED = (b"openssi", b"openssi-archive-keyring", package_texts.MANUAL.encode())  # PAGE says how to install them
+_NAMED = (b"openssi", b"openssi-archive-keyring")  # PAGE says how to install them
 
 _Lists = Mapping[str, Sequence[str]]  # the names of packages, sorted, by the page that lists them
 
@@ -79,7 +79,9 @@ def render_pages(
     texts = package_texts.render_package_texts(repo, snapshot, package_texts.read_shown_items(repo, snapshot))
     yield from texts.items()
     lists = divide_packages({name for section in sections for name in (*section.packages, *section.sources)})
-    yield from _render_main(repo, snapshot, settings, fingerprints, keyring, sections, lists, texts)
+    yield from _render_main(
+        repo, snapshot, settings, fingerprints, keyring, sections, lists, package_texts.GUIDE in texts
+    )
     for name, packages in lists.items():
         yield name, _render_list(sections, packages, settings)
 
@@ -92,9 +94,9 @@ def _render_main(
     keyring: bytes,
     sections: Sequence[SuiteSection],
     lists: _Lists,
-    texts: Mapping[str, str],
+    has_guide: bool,
 ) -> Iterator[tuple[str, str]]:
-    """Yield the feed and PAGE; with ``lists``, the ``sections`` need no packages but _NAMED. ``texts`` are those of packages."""
+    """Yield the feed and PAGE; with ``lists``, the ``sections`` need no packages but _NAMED."""
     entries = snapshot_feed.read_entries(repo)
     yield snapshot_feed.FEED, snapshot_feed.render_feed(entries, PAGE, settings)
     template = open_templates(client_files.TEMPLATES, html=True).get_template("repository.html.j2")
@@ -104,7 +106,7 @@ def _render_main(
             label=settings.label,
             sections=sections,
             feed=snapshot_feed.FEED,
-            guide=package_texts.GUIDE if package_texts.GUIDE in texts else "",
+            guide=package_texts.GUIDE if has_guide else "",
             preferences_hash=client_files.format_fingerprint(client_files.render_preferences(settings).encode()),
             description=settings.description,
             uri=settings.uri.rstrip("/") if settings.uri else "ADDRESS",
@@ -132,7 +134,17 @@ def _render_list(sections: Sequence[SuiteSection], packages: Sequence[str], sett
 def write_web_page(repo: Path, snapshot: Snapshot, settings: RepositorySettings, signer: ReleaseSigner) -> None:
     """Write the files beside the indexes for the published ``snapshot``; files that are up to date are not touched."""
     keyring = signer.public_keys()
-    _write_files(repo, settings, keyring, render_pages(repo, snapshot, settings, signer.client_fingerprints, keyring))
+    texts: dict[str, str] = {}
+
+    def select_pages() -> Iterator[tuple[str, str]]:
+        for name, text in render_pages(repo, snapshot, settings, signer.client_fingerprints, keyring):
+            if "/" in name:
+                texts[name] = text
+            else:
+                yield name, text
+
+    _write_files(repo, settings, keyring, select_pages())
+    package_texts.write_package_texts(repo, texts)
 
 
 def _write_files(
@@ -146,14 +158,9 @@ def _write_files(
     files.write_if_changed(repo / SOURCES, client_files.render_sources(settings))
     files.write_if_changed(repo / PREFERENCES, client_files.render_preferences(settings))
     names = set(kept_lists)
-    texts = {}
     for name, text in pages:
-        if "/" in name:
-            texts[name] = text
-        else:
-            files.write_if_changed(repo / name, text)
-            names.add(name)
-    package_texts.write_package_texts(repo, texts)
+        files.write_if_changed(repo / name, text)
+        names.add(name)
     for name in _find_lists(repo) - names:
         (repo / name).unlink()
     files.write_if_changed(repo / _KEYRING, keyring)
@@ -194,7 +201,8 @@ def update_web_page(
     if not lists:
         write_web_page(repo, snapshot, settings, signer)
         return
-    changed = _find_changed_lists(lists, snapshots.read_changes(repo, snapshot.number))
+    changes = snapshots.read_changes(repo, snapshot.number)
+    changed = _find_changed_lists(lists, changes)
     changed |= lists.keys() - _find_lists(repo)
     keys = sorted({*_NAMED, *(package.encode() for name in changed for package in lists[name])})
     sections = [
@@ -206,16 +214,11 @@ def update_web_page(
         for suite in settings.suites
     ]
     keyring = signer.public_keys()
-    is_all = package_texts.announces_changelogs(repo, snapshot)  # else only the manual is looked for
-    items = {
-        name: list(table.items() if is_all else chain.from_iterable(table.find(_NAMED).values()))
-        for name, table in published.items()
-        if is_shown(name)
-    }
-    texts = package_texts.render_package_texts(repo, snapshot, items)
-    main = _render_main(repo, snapshot, settings, signer.client_fingerprints, keyring, sections, lists, texts)
+    package_texts.update_package_texts(repo, snapshot, published, changes)
+    has_guide = (repo / package_texts.GUIDE).exists()
+    main = _render_main(repo, snapshot, settings, signer.client_fingerprints, keyring, sections, lists, has_guide)
     pages = ((name, _render_list(sections, lists[name], settings)) for name in changed)
-    _write_files(repo, settings, keyring, chain(texts.items(), main, pages), lists)
+    _write_files(repo, settings, keyring, chain(main, pages), lists)
 
 
 def _list_names(table: IndexTable) -> set[str]:
