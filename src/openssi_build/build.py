@@ -20,14 +20,14 @@ from rich.table import Table
 
 from openssi.core import files
 from openssi.core.errors import Error, redact_passwords
-from openssi_build import client_files, unsigned
+from openssi_build import unsigned
 from openssi_build.boot import initrd_images, netboot_images, qualified_kernels
 from openssi_build.cache import make_temporary_cache
 from openssi_build.console import make_console
-from openssi_build.history import check_published_state
+from openssi_build.history import check_published_state, end_trial
 from openssi_build.packages import derived, prebuilt, source_package
+from openssi_build.packages.archive_keyring import describe_keyring_package
 from openssi_build.packages.names import list_own_names
-from openssi_build.packages.revision import add_revision
 from openssi_build.project import Project
 from openssi_build.repository.freshness import NOTHING, Allowed
 from openssi_build.repository.image_versions import PublishedImages
@@ -35,10 +35,9 @@ from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.repository.suite_sections import format_size
 from openssi_build.repository.writer import RepositoryWriter, choose_date, remove_published
 from openssi_build.settings import DAY_S, SigningSettings
-from openssi_build.signing import keyrings, keys, signers
+from openssi_build.signing import keys, signers
 from openssi_build.signing.signed_text import open_signed_text
 from openssi_build.upstream.chroot import wait_for_removals
-from openssi_build.verify.directory_contents import find_content_faults
 
 
 @dataclass
@@ -58,6 +57,7 @@ class Build:
     snapshot: Snapshot | None = None
     date: int | None = None  # of the new Release, seconds since 1970; by default now
     info_change: bool = False  # see RepositoryWriter
+    reinstall_keyring: bool = False  # likewise
 
 
 @dataclass(frozen=True)
@@ -99,18 +99,7 @@ def _keys(build: Build) -> str:
 def _own(build: Build) -> str:
     """Build our own source package."""
     project = build.project
-    revoked = keyrings.read_revoked_keys(project.settings.signing, project.root)
-    signer = build.signer
-    generated = client_files.render_client_files(
-        project.settings.repository,
-        signer.public_keys(),
-        revoked,
-        signing=signer.fingerprints,
-        standby=b"".join(signer.public_key(key) for key in signer.carried),
-    )
-    if not build.fresh:
-        generated = add_revision(project.sources, build.repo / "pool", generated)
-    return _take(build, source_package.build_source_package(project, generated, project.log / "openssi.log"))
+    return _take(build, source_package.build_source_package(project, {}, project.log / "openssi.log"))
 
 
 def _derived(build: Build) -> str:
@@ -152,6 +141,7 @@ def _publish(build: Build) -> str:
     writer = RepositoryWriter(
         build.repo, settings, project.cache, build.signer,
         date=build.date, say=project.say, info_change=build.info_change, own_names=list_own_names(project.root),
+        keyring=describe_keyring_package(project, build.signer, is_build=True), reinstall_keyring=build.reinstall_keyring,
     )  # fmt: skip
     snapshot = writer.publish(build.packages, build.images, build.others)
     build.snapshot = snapshot
@@ -238,28 +228,17 @@ def build_repository(
         signer = stack.enter_context(open_signer(settings, project.root))
         if trial_option:
             _check_without_clients(trial_option, project.repo, settings, signer)
+        end_trial(project, signer)
         if without_key:
-            _require_signed(project, signer)
-            project = replace(project, repo_name=unsigned.copy_repository(project.root).name)
-        build = Build(project, project.repo, signer, strict, fresh, date=date, info_change=info_change)
+            project = unsigned.begin_unsigned(project, signer)
+        build = Build(
+            project, project.repo, signer, strict, fresh,
+            date=date, info_change=info_change, reinstall_keyring=allowed.reinstall_keyring,
+        )  # fmt: skip
         run_steps(build, STEPS, console)
         _summary(build, console)
         if without_key:
             unsigned.write_sums(project.root)
-
-
-def _require_signed(project: Project, signer: signers.GpgSigner) -> None:
-    """Raise Error unless every file of ``out/repo`` follows from its signed Releases.
-
-    Another job may have brought it, and the signer will sign what is built on it.
-    """
-    if not project.repo.is_dir() or not any(path for path in project.repo.iterdir() if path.name != ".lock"):
-        return
-    keys = b"".join(map(signer.public_key, signer.fingerprints))
-    old_keys = signer.public_keys() + keyrings.read_former_keys(project.settings.signing, project.root)
-    faults, _, others = find_content_faults(project.repo, project.settings.repository, keys, old_keys)
-    for fault in (*faults, *(f"{path}: no signed Release names it" for path in others)):
-        raise Error(f"{project.repo}: {fault}", hint="inv pull downloads the repository again, and checks it")
 
 
 def _check_without_clients(option: str, repo: Path, settings: SigningSettings, signer: signers.GpgSigner) -> None:

@@ -37,7 +37,7 @@ def render_sources(repository: RepositorySettings, suite: SuiteSettings | None =
 def render_preferences(repository: RepositorySettings, suite: SuiteSettings | None = None) -> str:
     """Return the preferences by which apt prefers the packages of a suite, by default the first one, even older ones."""
     suite = suite or repository.suites[0]
-    return _render("openssi.pref.j2", origin=repository.origin, label=repository.label, suite=suite.suite)
+    return _render("openssi.pref.j2", origin=repository.origin, label=repository.label, suite=suite.codename)
 
 
 def render_client_files(
@@ -48,7 +48,7 @@ def render_client_files(
     signing: Sequence[str] = (),
     standby: bytes = b"",
 ) -> dict[str, bytes]:
-    """Return the files of the source package that depend on settings and keys, by path.
+    """Return the files of openssi-archive-keyring that depend on settings and keys, by path below ``debian/archive``.
 
     ``keys`` is the keyring of clients, ``revoked`` that of revoked keys. ``signing`` are the fingerprints of the keys that sign,
     ``standby`` are the other keys of clients.
@@ -59,7 +59,7 @@ def render_client_files(
         f"debian/archive/{Path(KEYRING).name}": keys,
         "debian/archive/openssi.pref": render_preferences(repository).encode(),
         "debian/archive/openssi.sources": render_sources(repository).encode(),
-        # Read by debian/client/forget-lost-keys.
+        # Read by packaging/keyring/forget-lost-keys.
         "debian/archive/keys/signing": "".join(f"{fingerprint}\n" for fingerprint in signing).encode(),
         "debian/archive/keys/standby.gpg": standby,
     }

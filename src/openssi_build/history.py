@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
+import shutil
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -16,24 +18,29 @@ from rich.console import Console
 from rich.table import Table
 
 from openssi.core.errors import Error
+from openssi_build.client_files import KEYRING
 from openssi_build.console import make_console
 from openssi_build.packages import prebuilt
+from openssi_build.packages.archive_keyring import describe_keyring_package
 from openssi_build.packages.names import list_own_names
 from openssi_build.project import Project
-from openssi_build.repository import snapshot_records, snapshots
+from openssi_build.repository import image_versions, snapshot_records, snapshots
 from openssi_build.repository.formats import release
 from openssi_build.repository.formats.own_release import read_own_release
 from openssi_build.repository.freshness import (
+    FILE,
     NOTHING,
     Allowed,
     ExpiredReleaseError,
     check_newest,
     read_published_states,
 )
+from openssi_build.repository.installed_clients import read_installed_clients
+from openssi_build.repository.keyring_package import KEYRING_PACKAGE
 from openssi_build.repository.snapshot_records import PackageChange, Snapshot
 from openssi_build.repository.snapshots import read_changes, read_snapshots
-from openssi_build.repository.writer import RepositoryWriter
-from openssi_build.signing import keyrings, signers
+from openssi_build.repository.writer import RepositoryWriter, remove_published
+from openssi_build.signing import signers
 from openssi_build.upstream.foreign_repository import download_repository
 
 _SHOWN = 10  # packages in a message
@@ -79,21 +86,26 @@ def _describe_package(change: PackageChange) -> dict[str, str]:
 def find_previous_snapshot(repo: Path, suite: str = "") -> int:
     """Return the number of the newest snapshot whose packages or boot images differ from the public one; Error if none.
 
-    With ``suite`` only those of this suite count. Packages that were withdrawn since are no difference: they do not come back.
+    With ``suite`` only those of this suite count. Keys, and packages that were withdrawn since, are no difference: they do not come back.
     """
     records = read_snapshots(repo)
     if not records:
         raise _unpublished(repo)
     withdrawn = {entry[:2] for entry in records[-1].withdrawn}
+    first_suite = records[-1].releases[0].split("/")[1]
     differences: set[tuple[str, ...]] = set()  # between the public snapshot and the older one
+    images = _list_current_images(repo, records[-1], suite)
     for older, newer in reversed(list(pairwise(records))):
-        if suite:
-            differs = _read_contents(repo, older, suite) != _read_contents(repo, newer, suite)
-        else:
-            for changes in read_changes(repo, newer.number):
-                differences ^= {(*change[:3], change.place) for change in changes if change[:2] not in withdrawn}
-            differs = bool(differences)
-        if differs:
+        for changes in read_changes(repo, newer.number):
+            differences ^= {
+                (*change[:3], change.place)
+                for change in changes
+                if change[:2] not in withdrawn
+                and change.package != KEYRING_PACKAGE
+                and change.architecture != image_versions.ARCHITECTURE
+                and suite in ("", change.place.partition("/")[0] or first_suite)
+            }
+        if differences or _list_current_images(repo, older, suite) != images:
             return older.number
     raise Error(
         f"{repo}: no older snapshot has other packages or boot images than the public one",
@@ -101,10 +113,13 @@ def find_previous_snapshot(repo: Path, suite: str = "") -> int:
     )
 
 
-def _read_contents(repo: Path, snapshot: Snapshot, suite: str) -> dict[str, object]:
-    """Return the boot images and the hashes of the indexes that ``suite`` has in ``snapshot``."""
-    contents = {**snapshots.read_boot_images(repo, snapshot), **snapshot.indexes}
-    return {path: value for path, value in contents.items() if path.startswith(f"dists/{suite}/")}
+def _list_current_images(repo: Path, snapshot: Snapshot, suite: str) -> dict[str, str]:
+    """Return the SHA256 of the current boot images that ``suite``, or each one, has in ``snapshot``, whoever has signed them."""
+    return {
+        place: versions[versions[image_versions.CURRENT]]
+        for place, versions in snapshots.read_boot_images(repo, snapshot).items()
+        if suite in ("", place.split("/")[1])
+    }
 
 
 def roll_back(
@@ -114,20 +129,16 @@ def roll_back(
 
     With ``suite`` only those of this suite; with ``dry_run`` the changes are only printed. ``allowed``: see _read_public_snapshot().
 
-    Raises Error, with nothing written, when there is no such snapshot, and when clients could not go back to its keyring.
+    The keyring package stays the present one. Raises Error, with nothing written, when there is no such snapshot.
     """
     repo, settings, say = project.repo, project.settings, project.say
     if not snapshots.snapshot_numbers(repo):
         raise _unpublished(repo)
+    suite = suite and settings.repository.find_suite(suite).codename
     number = number or find_previous_snapshot(repo, suite)
-    target = snapshots.read_snapshot(repo, number)  # refuses before a key is asked for
-    _read_public_snapshot(project, allowed)
-    revoked = keyrings.read_revoked_keys(settings.signing, project.root)
-    with signers.open_signer(settings.signing, project.root) as signer:
-        _check_client_keys(
-            repo, target, signer.fingerprints, keyrings.read_fingerprints(revoked, "revoked") if revoked else ()
-        )
-        snapshot = _make_writer(project, signer, dry_run=dry_run).republish(number, suite)
+    snapshots.read_snapshot(repo, number)  # refuses before a key is asked for
+    with open_known_signer(project, allowed=allowed) as signer:
+        snapshot = make_repository_writer(project, signer, allowed=allowed, dry_run=dry_run).republish(number, suite)
     if snapshot.new:
         say(
             f"snapshot {snapshot.number} has the packages and boot images of {number}"
@@ -153,15 +164,16 @@ def add_packages(
     ``suite`` and ``component`` are by default those of builds. ``sources`` is a .sources file of apt: all packages of that repository
     are added, too, by default each to the component of that name, if the suite has it. With
     ``dry_run`` the changes are only printed. ``allowed``: see _read_public_snapshot().
-    Raises Error, with nothing written, unless clients know a key that signs here, and all packages can be published.
+    Without a repository it begins one. Raises Error, with nothing written, unless clients know a key that signs here, and all packages can be published.
     """
     repo, settings = project.repo, project.settings
     if not paths and not sources:
         raise Error("inv add: expected packages, or --from and a .sources file", hint="inv --help add")
     place = settings.repository.find_place(suite, component)
     packages = prebuilt.find_packages(project, map(Path, paths), suite, component)
+    project.out.mkdir(exist_ok=True)
     with (
-        _open_known_signer(project, allowed=allowed) as signer,
+        _open_adding_signer(project, allowed=allowed, dry_run=dry_run) as signer,
         tempfile.TemporaryDirectory(prefix="ossi-", dir=project.out) as name,
     ):
         if sources:
@@ -172,7 +184,9 @@ def add_packages(
                 if own_place != same and not theirs.startswith("$"):  # apt's word for a tree without components
                     project.say(f"{len(files)} packages of their component {theirs} go to {own_place}")
                 packages[own_place] = packages.get(own_place, []) + files
-        snapshot = _make_writer(project, signer, dry_run=dry_run).publish((), others=packages)
+        snapshot = make_repository_writer(project, signer, allowed=allowed, dry_run=dry_run).publish(
+            (), others=packages
+        )
     if snapshot.new:
         project.say(
             f"snapshot {snapshot.number} has {_list_added(repo, snapshot)}; inv publish brings it to the target"
@@ -191,8 +205,11 @@ def promote_packages(
     """
     if not names:
         raise Error("inv promote: expected names of packages", hint="inv promote '*' promotes all")
-    with _open_known_signer(project, allowed=allowed) as signer:
-        writer = replace(_make_writer(project, signer, dry_run=dry_run), own_names=list_own_names(project.root))
+    with open_known_signer(project, allowed=allowed) as signer:
+        writer = replace(
+            make_repository_writer(project, signer, allowed=allowed, dry_run=dry_run),
+            own_names=list_own_names(project.root),
+        )
         snapshot = writer.promote(names, source, to)
     if snapshot.new:
         project.say(
@@ -214,8 +231,10 @@ def withdraw_from_repository(
     if not why.strip() or not why.isprintable():
         raise Error(f"--why {why!r}: expected a reason in one line", hint="the web page and inv snapshots show it")
     name, _, version = package.partition("=")
-    with _open_known_signer(project, allowed=allowed) as signer:
-        snapshot = _make_writer(project, signer, dry_run=dry_run).withdraw(name, version, why)
+    with open_known_signer(project, allowed=allowed) as signer:
+        snapshot = make_repository_writer(project, signer, allowed=allowed, dry_run=dry_run).withdraw(
+            name, version, why
+        )
         if dry_run:
             return snapshot
     project.say(
@@ -231,20 +250,65 @@ def _list_added(repo: Path, snapshot: Snapshot) -> str:
 
 
 @contextlib.contextmanager
-def _open_known_signer(project: Project, *, allowed: Allowed) -> Iterator[signers.GpgSigner]:
-    """Open the signer of the published repository; Error unless clients know a key of it: perhaps CI alone has that.
+def open_known_signer(project: Project, *, allowed: Allowed, without_key: bool = False) -> Iterator[signers.GpgSigner]:
+    """Open the signer of the published repository, ``without_key`` its stand-in; Error unless clients know a key of it.
 
-    ``allowed``: see _read_public_snapshot().
+    Perhaps CI alone has that. ``allowed``: see _read_public_snapshot().
     """
     newest = _read_public_snapshot(project, allowed)
     signing = project.settings.signing
-    with signers.open_signer(signing, project.root) as signer:
-        if not _read_client_keys(project.repo, newest, newest.releases[0]) & set(signer.fingerprints):
+    with (signers.open_public_signer if without_key else signers.open_signer)(signing, project.root) as signer:
+        is_known = _read_client_keys(project.repo, newest, newest.releases[0]) & set(signer.fingerprints)
+        if not is_known and not allowed.reinstall_keyring:
+            hint = f"set ${signing.key_variable} to the secret key that signs the repository"
             raise Error(
                 f"{project.repo}: clients do not know the key {signer.fingerprints[0]}",
-                hint=f"set ${signing.key_variable} to the secret key that signs the repository",
+                hint="inv build-repo or inv add ends the trial" if _is_trial(project, signer) else hint,
             )
         yield signer
+
+
+@contextlib.contextmanager
+def _open_adding_signer(project: Project, *, allowed: Allowed, dry_run: bool) -> Iterator[signers.GpgSigner]:
+    """Open the signer as open_known_signer() does, or that of a repository that is to begin."""
+    keyring = project.repo / Path(KEYRING).name
+    if snapshots.snapshot_numbers(project.repo) and not _has_development_key(keyring):
+        with open_known_signer(project, allowed=allowed) as signer:
+            yield signer
+        return
+    with signers.open_signer(project.settings.signing, project.root) as signer:
+        if not dry_run:
+            end_trial(project, signer)
+        if snapshots.snapshot_numbers(project.repo):
+            _read_public_snapshot(project, allowed)
+        elif not signers.signs_with_development_key(project.settings.signing):
+            check_published_state(project, allowed)
+        yield signer
+
+
+def _has_development_key(keyring: Path) -> bool:
+    return keyring.exists() and signers.has_development_key(keyring.read_bytes())
+
+
+def _is_trial(project: Project, signer: signers.GpgSigner) -> bool:
+    """Return True if a development key has signed ``out/repo``, no target has got it, and ``signer`` is a real one."""
+    return (
+        _has_development_key(project.repo / Path(KEYRING).name)
+        and not read_published_states(project.root)
+        and not signers.has_development_key(signer.public_keys())
+    )
+
+
+def end_trial(project: Project, signer: signers.GpgSigner) -> None:
+    """Let the first real key start a clean repository: what a development key has signed is moved to ``out/repo.trial``."""
+    if _is_trial(project, signer):
+        aside = project.repo.with_suffix(".trial")
+        shutil.rmtree(aside, ignore_errors=True)
+        shutil.copytree(project.repo, aside, symlinks=True, copy_function=os.link)
+        remove_published(project.repo, say=project.say)
+        project.say(
+            f"{project.repo}: your key starts a clean repository; the trial, with what you added, is now {aside}"
+        )
 
 
 def _read_public_snapshot(project: Project, allowed: Allowed) -> Snapshot:
@@ -274,19 +338,6 @@ def check_published_state(project: Project, allowed: Allowed) -> None:
         project.say(f"warning: {problem.message}")
 
 
-def _check_client_keys(repo: Path, target: Snapshot, signing: Sequence[str], revoked: Sequence[str]) -> None:
-    """Raise Error unless clients can have the keyring package of ``target`` again: the pin makes them go back to it, too."""
-    for prefix in target.releases:
-        trusted = _read_client_keys(repo, target, prefix)
-        stolen = sorted(trusted & set(revoked))
-        if stolen or not trusted & set(signing):
-            defect = f"trusts the revoked key {stolen[0]}" if stolen else "lacks the keys that sign now"
-            raise Error(
-                f"snapshot {target.number}: its keyring {defect}, and clients would go back to it",
-                hint="publish the packages that you want again under new versions",
-            )
-
-
 def _read_client_keys(repo: Path, snapshot: Snapshot, prefix: str) -> set[str]:
     """Return the keys that the Release of ``snapshot`` below ``prefix`` names for its clients."""
     release_text = read_own_release(repo / snapshot.directory, prefix)
@@ -297,9 +348,33 @@ def _unpublished(repo: Path) -> Error:
     return Error(f"{repo}: nothing is published here", hint="inv build-repo")
 
 
-def _make_writer(project: Project, signer: signers.GpgSigner, *, dry_run: bool) -> RepositoryWriter:
+def make_repository_writer(
+    project: Project, signer: signers.GpgSigner, *, allowed: Allowed, dry_run: bool = False
+) -> RepositoryWriter:
     """Return the writer of the project's repository and its web page; the whole pool is left to builds, verify-repo and publish."""
     return RepositoryWriter(
         project.repo, project.settings.repository, project.cache, signer,
         say=project.say, dry_run=dry_run, pages=True, checks_pool=False,
+        keyring=describe_keyring_package(project, signer), reinstall_keyring=allowed.reinstall_keyring,
     )  # fmt: skip
+
+
+def check_next_keys(project: Project, signing: Sequence[str], *, is_urgent: bool) -> None:
+    """Raise Error unless the clients of every target, and of the newest snapshot, trust one of the keys ``signing``.
+
+    With ``is_urgent`` a target whose state ``out/repo`` lacks is left to the check of the next publish.
+    """
+    numbers = snapshots.snapshot_numbers(project.repo)
+    known = {str(project.repo): numbers[-1]} if numbers else {}
+    targets = {table.name for table in project.settings.publish}
+    for state in (state for name, state in read_published_states(project.root).items() if name in targets):
+        if numbers and numbers[-1] >= state.snapshot:
+            known[state.name] = min(number for number in numbers if number >= state.snapshot)
+        elif not is_urgent:
+            raise Error(f"{project.repo}: lacks what clients have: {state}", hint=f"inv pull {state.name}")
+    suites = {suite.codename for suite in project.settings.repository.suites}
+    hint = f"first inv renew, inv publish, and commit {FILE}; then let clients upgrade"
+    for where, number in known.items():
+        for clients in read_installed_clients(project.repo, snapshots.read_snapshot(project.repo, number), where):
+            if clients.suite.codename in suites:
+                clients.require_key(signing, hint)

@@ -173,9 +173,9 @@ class RepositorySettings:
         )
 
     def find_suite(self, codename: str) -> SuiteSettings:
-        """Return the suite ``codename`` with all its values; Error if there is none."""
-        for suite in self.suites:
-            if suite.codename == codename:
+        """Return the suite that has this ``codename``, or else this name, with all its values; Error if there is none."""
+        for suite in sorted(self.suites, key=lambda suite: suite.codename != codename):
+            if codename in (suite.codename, suite.suite):
                 return suite
         raise Error(
             f"{codename}: not a suite of the repository",
@@ -311,10 +311,20 @@ class Settings:
                 raise ValueError(f"initrd: key 'nodes': {number} is there twice; expected one image for each node")
         _distinct("publish", [table.name for table in self.publish])
 
+    def name_target(self, name: str) -> str:
+        """Return ``name``, or if it is empty that of the only [[publish]] table; Error if there are none or several."""
+        if name or len(self.publish) == 1:
+            return name or self.publish[0].name
+        names = ", ".join(table.name for table in self.publish)
+        raise Error(
+            f"openssi.toml: {len(self.publish) or 'no'} [[publish]] tables: expected a target",
+            hint=f"name one of them: {names}" if names else f"add a table, or give an address: {ADDRESSES}",
+        )
+
 
 def _check_suites(repository: RepositorySettings) -> None:
     """Raise ValueError unless the [[suite]] tables fit each other and [repository]."""
-    _distinct("suite", [suite.suite for suite in repository.suites])  # pins name it
+    _distinct("suite", [suite.suite for suite in repository.suites])  # clients may ask for it by that name
     for table in repository.suite_tables:
         if table.codename == repository.suite and table.architectures:
             raise ValueError(f"suite: key 'architectures' of {table.codename}: set it in [repository]")

@@ -14,8 +14,10 @@ import shutil
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from openssi.core import files, run
 from openssi.core.compression import decompress_file
@@ -37,6 +39,9 @@ from openssi_build.signing import keyrings, policy, signers
 from openssi_build.signing.signed_text import RevokedKeyError, SignedText, open_signed_text
 from openssi_build.verify.directory_contents import find_content_faults
 
+if TYPE_CHECKING:  # a machine that only signs lacks the packages that it needs
+    from openssi_build.project import Project
+
 DIRECTORY = "out/unsigned"  # below the checkout
 LIST = "out/unsigned.sums"  # of its files, to compare two builds
 _REPOSITORY = "out/repo"
@@ -52,6 +57,20 @@ def copy_repository(root: Path) -> Path:
     with files.lock_file(repo / ".lock"):
         _link_files(repo, copy)
     return copy
+
+
+def begin_unsigned(project: Project, signer: signers.GpgSigner) -> Project:
+    """Return the project with a copy of out/repo as its repository; Error unless every file of it follows from its signed Releases.
+
+    Another job may have brought it, and the signer will sign what is built on it.
+    """
+    if project.repo.is_dir() and any(path for path in project.repo.iterdir() if path.name != ".lock"):
+        keys = b"".join(map(signer.public_key, signer.fingerprints))
+        old_keys = signer.public_keys() + keyrings.read_former_keys(project.settings.signing, project.root)
+        faults, _, others = find_content_faults(project.repo, project.settings.repository, keys, old_keys)
+        for fault in (*faults, *(f"{path}: no signed Release names it" for path in others)):
+            raise Error(f"{project.repo}: {fault}", hint="inv pull downloads the repository again, and checks it")
+    return replace(project, repo_name=copy_repository(project.root).name)
 
 
 def _link_files(tree: Path, copy: Path) -> None:

@@ -52,7 +52,7 @@ class Client:
     def upgrade(self, change: str) -> None:
         """Install a newer package whose files ``change``, a command of sed's, has changed."""
         self.execute(
-            "rm -rf /next /next.deb; dpkg-deb --raw-extract /srv/openssi/pool/main/o/openssi/*.deb /next\n"
+            "rm -rf /next /next.deb; dpkg-deb --raw-extract /srv/openssi/pool/main/o/openssi-archive-keyring/*.deb /next\n"
             f"sed -i '{change}' /next/{GIVEN}/openssi.*; sed -i 's/^Version: .*/&+next/' /next/DEBIAN/control\n"
             "dpkg-deb --root-owner-group --build /next /next.deb; dpkg --install /next.deb"
         )
@@ -105,7 +105,7 @@ def test_the_file_that_the_repository_offers_stays_as_it_was_edited(client: Clie
 
 
 def test_what_the_package_wrote_it_keeps_up_to_date_and_takes_away(client: Client) -> None:
-    client.execute("dpkg --install /srv/openssi/pool/main/o/openssi/*.deb")
+    client.execute("dpkg --install /srv/openssi/pool/main/o/openssi-archive-keyring/*.deb")
     for path in (SOURCES, PREFERENCES):
         assert client.read(path) == client.read(f"{GIVEN}/{Path(path).name}")
     client.upgrade("s/deb deb-src/deb/")

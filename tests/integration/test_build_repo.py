@@ -35,7 +35,7 @@ def test_our_packages_the_derived_and_the_kernel_are_published_and_signed(built_
     versions = index(built_repo)
     control = (root / "debian/control").read_text()
     ours = set(re.findall(r"^Package: (\S+)$", control, re.MULTILINE))
-    assert {*ours, "linux-image-amd64"} <= set(versions)
+    assert {*ours, "openssi-archive-keyring", "linux-image-amd64"} <= set(versions)
     assert "~openssi" in versions["procps"]
     read_signed_file(built_repo / "dists/trixie/InRelease", built_repo / Path(KEYRING).name)
 

@@ -1,4 +1,4 @@
-"""From the development key to the first real one, in the order of README.publishing."""
+"""From the development key to the first real one, after a trial that a target has got."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ def test_a_checkout_without_secrets_pulls_a_repository_that_began_as_a_trial(
     needs("gpg", "gpgv")
     monkeypatch.delenv("OPENSSI_SIGNING_KEY", raising=False)
     copy_package_sources(root, tmp_path)
-    (tmp_path / "openssi.toml").write_text('[repository]\npackages = ["one"]\n')
-    package, site = SmallRepository(tmp_path / "own").deb("one"), str(tmp_path / "www")
+    (tmp_path / "openssi.toml").write_text('[repository]\npackages = ["one"]\n[[publish]]\nname = "site"\nto = "www"\n')
+    package, site = SmallRepository(tmp_path / "own").deb("one"), "site"
 
     def add_package(made: build.Build) -> str:
         made.packages.append(package)
@@ -38,6 +38,7 @@ def test_a_checkout_without_secrets_pulls_a_repository_that_began_as_a_trial(
     monkeypatch.setattr(build, "STEPS", [build.BuildStep("packages", "1 s", add_package), publish])
     project = Project(tmp_path, tmp_path / "cache", load_settings(tmp_path))
     build.build_repository(project)
+    terminal.publish_to_target(project, site, development_key=True)
     keys.manage_keys(project, "make")
     project = replace(project, settings=load_settings(tmp_path))
     (fingerprint,) = project.settings.signing.keys

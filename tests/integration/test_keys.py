@@ -9,7 +9,6 @@ import shutil
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
@@ -22,10 +21,10 @@ from support.tools import needs
 
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi_build import build
 from openssi_build.client_files import REMOVED_KEYS
-from openssi_build.packages import source_package
+from openssi_build.packages.archive_keyring import describe_keyring_package
 from openssi_build.project import Project
+from openssi_build.repository.keyring_package import read_package_files
 from openssi_build.settings import Settings, SigningSettings, edit_settings, load_settings
 from openssi_build.signing import gpg, keyrings, keys, policy, signers
 
@@ -273,22 +272,13 @@ def test_a_lost_standby_key_is_replaced(tree: Path) -> None:
     assert Path(revoked).stem in lost.name
 
 
-def test_the_keyring_package_has_the_revoked_keys_with_their_revocations(
-    tree: Path, root: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_keyring_package_has_the_revoked_keys_with_their_revocations(tree: Path) -> None:
     make_key(tree)
     change_keys(tree, "standby")
-    generated: dict[str, bytes] = {}
-    monkeypatch.setattr(
-        source_package, "build_source_package", lambda _project, files, _log: generated.update(files) or []
-    )
     with signers.open_signer(read(tree).settings.signing, tree) as signer:
-        step = next(step for step in build.STEPS if step.name == "openssi packages")
-        step.act(build.Build(read(tree), tree / "repo", signer, fresh=True))
-    pattern, directory = (root / "debian/openssi-archive-keyring.install").read_text().splitlines()[0].split()
-    keyrings_there = {f"/{directory}/{Path(path).name}": path for path in generated if fnmatch(path, pattern)}
+        package = describe_keyring_package(read(tree), signer).provide(tree / "repo", tree)
     with gpg.GpgHome() as home:
-        home.receive(generated[keyrings_there[REMOVED_KEYS]], "removed keys")
+        home.receive(read_package_files(package)[REMOVED_KEYS.lstrip("/")], "removed keys")
         (revoked,) = read(tree).settings.signing.revoked
         assert [(key.fingerprint, key.revoked) for key in home.list_keys()] == [(Path(revoked).stem, True)]
 

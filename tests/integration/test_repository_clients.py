@@ -182,11 +182,6 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
     (base / "openssi").mkdir()
     (base / "openssi/chroots").symlink_to(cache / "chroots")  # what is built with keys of a moment is not to stay
     tree, site = clone(root, base / "tree"), base / "site"
-    # Of our packages only the keyring is built, which takes seconds.
-    control = (tree / "debian/control").read_text().split("\n\n")
-    kept = [control[0], *(part for part in control if part.startswith("Package: openssi-archive-keyring\n"))]
-    (tree / "debian/control").write_text("\n\n".join(kept) + "\n")
-    (tree / "debian/rules").write_text("#!/usr/bin/make -f\n%:\n\tdh $@\n")
     settings.edit_settings(tree, "repository", {"packages": ["one"]})
     with (tree / "openssi.toml").open("a") as stream:
         stream.write(f'[[publish]]\nname = "site"\nto = "{site}"\n')
@@ -197,7 +192,7 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
         made.packages.append(package(base, "one", version))
         return version
 
-    usual = [step for step in build.STEPS if step.name in ("openssi packages", "publish")]
+    usual = [step for step in build.STEPS if step.name == "publish"]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(decorator, "ROOT", tree)
         patch.setattr(build, "STEPS", (build.BuildStep("one", "1 s", add_package), *usual))
@@ -234,8 +229,6 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
         (tree / "out/keys/gnupg").rename(tree / "out/stolen")
         shutil.rmtree(tree / "out/repo")
         run_lines(steps["step-key"])
-        with pytest.raises(SystemExit):
-            run_lines(["./inv rollback 2"])
         run_lines(["./inv verify-repo --quick"])
         # Another checkout takes over what the standby key has signed, and nothing that the thief could have.
         shutil.rmtree(tree / "out/repo")

@@ -110,7 +110,7 @@ def _2_1_the_source_and_its_key(walk: Tour) -> None:
 
 def _2_2_the_pin(walk: Tour) -> None:
     walk.pin_the_repository()
-    assert "release o=OpenSSI,l=OpenSSI,a=trixie" in walk.ok("cat /etc/apt/preferences")
+    assert "release o=OpenSSI,l=OpenSSI,n=trixie" in walk.ok("cat /etc/apt/preferences")
 
 
 def _2_3_a_proxy_by_its_variable(walk: Tour) -> None:
@@ -142,7 +142,7 @@ def _2_2_the_old_pin_by_host_works_as_well(walk: Tour) -> None:
     walk.ok(f"sed -i 's,^Pin: release.*,Pin: origin {machines.HOST},' /etc/apt/preferences")
     output = walk.ok("apt-cache policy procps")
     assert re.search(r"Candidate: \S+~openssi2", output) and re.search(r"~openssi2 1001", output)
-    walk.ok("sed -i 's/^Pin: origin.*/Pin: release o=OpenSSI,l=OpenSSI,a=trixie/' /etc/apt/preferences")
+    walk.ok("sed -i 's/^Pin: origin.*/Pin: release o=OpenSSI,l=OpenSSI,n=trixie/' /etc/apt/preferences")
 
 
 def _2_4_dist_upgrade_downgrades_what_the_cluster_has_its_own_version_of(walk: Tour) -> None:

@@ -42,14 +42,14 @@ def publish_pool(command: str, repo: Path, cache: Path, home: Path, fingerprint:
     """Publish the .debs ``words`` in ``repo``, or without any all of its pool, with Contents, as .xz and .gz, signed.
 
     ``command`` is ``publish``, in the only suite; ``with-page``, the same and the web page, which no peer makes; ``stage``, in the second of two; ``everywhere``, in two suites of three
-    architectures; or ``promote``: then ``words`` are names of packages of the second suite. With ``words`` the writer is that of inv add
+    architectures; ``renew``; or ``promote``: then ``words`` are names of packages of the second suite. With ``words`` the writer is that of inv add
     and inv promote, without that of inv build-repo, which looks at every file of the pool.
     """
     from openssi_build.repository.writer import RepositoryWriter
     from openssi_build.settings import RepositorySettings, SigningSettings, SuiteSettings
     from openssi_build.signing import signers
 
-    testing, single = SuiteSettings("testing"), command in ("publish", "with-page")
+    testing, single = SuiteSettings("testing"), command in ("publish", "with-page", "renew")
     settings = RepositorySettings(
         architectures=("amd64", "arm64", *(["riscv64"] if command == "everywhere" else [])),
         compress=("xz", "gz"),
@@ -57,8 +57,12 @@ def publish_pool(command: str, repo: Path, cache: Path, home: Path, fingerprint:
         suite_tables=() if single else (testing,),
     )
     with signers.open_signer(SigningSettings(keys=(fingerprint,), home=home), repo) as signer:
-        writer = RepositoryWriter(repo, settings, cache, signer, pages=command == "with-page", checks_pool=not words)
-        if command == "promote":
+        writer = RepositoryWriter(
+            repo, settings, cache, signer, pages=command == "with-page", checks_pool=not words and command != "renew"
+        )
+        if command == "renew":
+            snapshot = writer.renew()
+        elif command == "promote":
             snapshot = writer.promote(words, testing.codename, settings.suite)
         else:
             paths = words or find_debs(repo.absolute() / "pool")

@@ -172,7 +172,11 @@ class _Bench:
         )
         own = median_cpu(adding["ours"])
         nothing = self._interleaved(
-            {"one": lambda _: self.ours.nothing(extra[self.times - 1]), "all": lambda _: self.ours.nothing()}
+            {
+                "one": lambda _: self.ours.nothing(extra[self.times - 1]),
+                "all": lambda _: self.ours.nothing(),
+                "renew": lambda _: self.ours.publish(command="renew"),
+            }
         )
         return [
             *(
@@ -183,6 +187,9 @@ class _Bench:
             BenchRow.alone("nothing changed, not a byte rewritten", median_cpu(nothing["one"]), "s"),
             BenchRow(
                 "given all files of the pool", median_cpu(nothing["all"]), "given one", median_cpu(nothing["one"]), "s"
+            ),
+            BenchRow(
+                "renew: signed again", median_cpu(nothing["renew"]), "nothing changed", median_cpu(nothing["one"]), "s"
             ),
         ]
 

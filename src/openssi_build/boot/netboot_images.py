@@ -6,7 +6,6 @@ import contextlib
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
 
 from openssi.core import files
@@ -21,7 +20,7 @@ from openssi_build.boot.manifest import TREE
 from openssi_build.boot.provenance import Provenance
 from openssi_build.packages import source_package
 from openssi_build.project import Project
-from openssi_build.repository.image_versions import PublishedImages
+from openssi_build.repository.image_versions import PublishedImages, name_image_version
 from openssi_build.settings import InitrdSettings
 from openssi_build.signing import keyrings, signers
 from openssi_build.upstream import apt
@@ -183,10 +182,8 @@ def _media(out: Path, sources: dict[str, Path]) -> list[str]:
 
 def select_images_to_publish(project: Project, result: NetbootResult) -> PublishedImages:
     """Return the images to publish: every file of the manifest, under a version that changes with the manifest and its keys."""
-    content = "".join([hash_file(result.directory / manifest.SUMS), *sorted(result.signers)])
-    version = (
-        f"{source_package.read_source_version(project.sources).version}.{sha256(content.encode()).hexdigest()[:12]}"
-    )
+    release = source_package.read_source_version(project.sources).version
+    version = name_image_version(release, hash_file(result.directory / manifest.SUMS), result.signers)
     return PublishedImages(
         result.directory, (*result.paths, manifest.SUMS, manifest.SIGNATURE), project.architecture, version
     )

@@ -17,6 +17,7 @@ from openssi.core.errors import CommandError, Error, redact_passwords
 from openssi_build.dev import host_packages
 from openssi_build.project import Project
 from openssi_build.repository.formats.release import parse_date
+from openssi_build.repository.snapshots import read_newest_snapshot
 from openssi_build.signing import gpg, signers
 from openssi_build.upstream import chroot
 
@@ -27,7 +28,7 @@ _OLDEST_PYTHON = (3, 11)
 
 @dataclass(frozen=True)
 class Finding:
-    """The result of a check: ``state`` is ok, slow (it works, but not at full speed) or problem."""
+    """The result of a check: ``state`` is ok, slow (it works, but not at full speed), warning or problem."""
 
     check: str
     state: str
@@ -144,6 +145,21 @@ def check_signing_key(project: Project) -> Finding:
         return Finding("gpg", "problem", problem.message, problem.hint or "see [signing] in openssi.toml")
 
 
+def check_validity(repo: Path, now: float) -> Iterator[Finding]:
+    """Check that a third of the validity of the Release in ``repo`` is left; no finding without one that expires."""
+    try:
+        newest = read_newest_snapshot(repo)
+    except Error as problem:
+        yield Finding("repository", "problem", problem.message, problem.hint)
+        return
+    if newest and newest.valid_until:
+        text = f"{repo}: clients refuse it from {gpg.format_day(newest.valid_until)} on"
+        if (newest.valid_until - now) * 3 > newest.valid_until - newest.date:
+            yield Finding("repository", "ok", text)
+        else:
+            yield Finding("repository", "warning", text, "inv pull renew publish")
+
+
 def check_mirror(project: Project) -> Iterator[Finding]:
     """Check that Debian's mirror has the suite, and that this machine's clock is not behind it."""
     suite = project.suite
@@ -191,6 +207,7 @@ def examine_machine(project: Project) -> Iterator[Finding]:
     yield check_disk_space("out", project.out)
     yield check_disk_space("cache", project.cache)
     yield check_signing_key(project)
+    yield from check_validity(project.repo, time.time())
     yield from check_mirror(project)
     yield check_memory()
     if run.find_program(project.platform.qemu):

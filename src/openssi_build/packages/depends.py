@@ -1,4 +1,4 @@
-"""The Depends of the binary packages in debian/control."""
+"""The Depends of our binary packages: those of debian/control, and the keyring package."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from pathlib import Path
 
 from debian.deb822 import Deb822
 
+from openssi_build.sources import SOURCES
+
 
 def read_depends(root: Path) -> dict[str, set[str]]:
     """Return the names in Depends by package of the tree ``root``: the first of alternatives, as apt chooses, and no ${variables}."""
-    stanzas = Deb822.iter_paragraphs((root / "debian/control").read_text(encoding="utf-8"))
+    controls = (root / "debian/control", SOURCES / "packaging/keyring/control")
+    stanzas = Deb822.iter_paragraphs("\n".join(path.read_text(encoding="utf-8") for path in controls))
     # PkgRelation of python-debian knows no ${variables}.
     return {
         stanza["Package"]: set(re.findall(r"(?:^|,)\s*([a-z0-9.+-]+)", stanza.get("Depends", "")))

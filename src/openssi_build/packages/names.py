@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from openssi_build.client_files import KEYRING
 from openssi_build.packages.recipes import read_derivations
 from openssi_build.sources import find_sources, list_kernel_files
 
@@ -22,4 +23,4 @@ def list_own_names(root: Path) -> list[str]:
     derived = [name for derivation in read_derivations(root) for name in (derivation.name, *derivation.recipe.packages)]
     kernels = "".join(path.read_text(encoding="utf-8") for path in list_kernel_files(root).values())
     metapackages = re.findall(r"""^package\s*=\s*["'](\S+)["']""", kernels, re.MULTILINE)
-    return [*dict.fromkeys([*own, *derived, *metapackages]), *_KERNELS]
+    return [*dict.fromkeys([*own, Path(KEYRING).stem, *derived, *metapackages]), *_KERNELS]

@@ -10,12 +10,10 @@ from pathlib import Path
 
 from openssi.core.compression import decompress_bytes
 from openssi.core.errors import Error
-from openssi_build import client_files
 from openssi_build.packages import source_package
 from openssi_build.packages.source_package import Surroundings
 from openssi_build.project import Project
 from openssi_build.repository.formats.deb import decompress_pieces, find_members
-from openssi_build.signing import signers
 
 # The other place, time, umask, locale, time zone, user and number of jobs. Turkish writes numbers with a comma, and its
 # small and capital I are not ours.
@@ -133,27 +131,23 @@ def _gunzipped(content: bytes) -> bytes:
 
 
 def reproduce_packages(project: Project) -> None:
-    """Build the checkout twice with its own keys; see build_twice()."""
-    with signers.open_signer(project.settings.signing, project.root) as signer:
-        keys = signer.public_keys()
-    build_twice(project, keys)
+    """Build the checkout twice; see build_twice()."""
+    build_twice(project)
 
 
-def build_twice(project: Project, keys: bytes) -> None:
+def build_twice(project: Project, keys: bytes = b"") -> None:
     """Build the checkout twice, in other surroundings the second time; raises Error if any package differs.
 
     The differences are printed. A build that the cache has is not made again: it was built at another time.
+    ``keys`` make no difference: no built package has any.
     """
     root, log, say = project.sources, project.log, project.say
-    generated = client_files.render_client_files(project.settings.repository, keys)
-    tree = source_package.hash_build_inputs(root, generated, "", ELSEWHERE)
+    tree = source_package.hash_build_inputs(root, {}, "", ELSEWHERE)
     say("built as always")
-    one = source_package.build_source_package(project, generated, log / "openssi.log")
+    one = source_package.build_source_package(project, {}, log / "openssi.log")
     say(f"built again: {describe_surroundings(ELSEWHERE)}")
-    other = source_package.build_source_package(
-        project, generated, log / "openssi-elsewhere.log", surroundings=ELSEWHERE
-    )
-    if source_package.hash_build_inputs(root, generated, "", ELSEWHERE) != tree:
+    other = source_package.build_source_package(project, {}, log / "openssi-elsewhere.log", surroundings=ELSEWHERE)
+    if source_package.hash_build_inputs(root, {}, "", ELSEWHERE) != tree:
         raise Error(f"{root}: the tree changed while it was built", hint="inv reproduce again")
     lines = compare_builds(one, other)
     for line in lines:

@@ -1,4 +1,4 @@
-"""The version of our source package once its keys or settings have changed: a published version never gets other bytes."""
+"""The version of our source package for callers that generate files into it: a published version never gets other bytes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _DEBIAN = ".debian.tar.xz"
 def add_revision(root: Path, pool: Path, generated: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return ``generated``, with a changelog for version ``+kN`` if ``pool`` has the tree's version with other generated files.
 
-    Generated files, keys above all, are part of the source package, so that each of its packages gets the new version.
+    Generated files are part of the source package, so that each of its packages gets the new version.
     """
     version = source_package.read_source_version(root)
     form = re.compile(rf"{re.escape(f'{version.source}_{version.version}')}(?:\+k([0-9]+))?{re.escape(_DEBIAN)}")

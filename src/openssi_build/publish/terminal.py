@@ -20,6 +20,7 @@ from openssi_build.client_files import KEYRING
 from openssi_build.console import make_console
 from openssi_build.packages.source_package import read_source_version
 from openssi_build.project import Project
+from openssi_build.publish.client_check import check_target_clients
 from openssi_build.publish.publisher import PublishProgress, PublishResult, name_some, publish_tree
 from openssi_build.publish.pull import pull_repository
 from openssi_build.publish.targets import registry
@@ -83,6 +84,8 @@ def publish_to_target(
     freshness.check_newest(project.repo, [] if is_trial else _list_states(project, table), allowed)
     start = time.monotonic()
     with registry.open_target(table, project.root) as target, progress.bars:
+        if not allowed.reinstall_keyring:
+            check_target_clients(project.repo, target)
         result = publish_tree(
             project.repo, target, project.settings.repository,
             dry_run=dry_run, older_date=allowed.future, progress=progress,

@@ -10,12 +10,14 @@ from typing import NamedTuple
 from openssi.core import files
 from openssi.core.digests import hash_file
 from openssi.core.errors import Error
+from openssi_build.packages.archive_keyring import remake_keyring_package
 from openssi_build.packages.reproduce import compare_files
 from openssi_build.packages.source_rebuild import rebuild_source
 from openssi_build.project import Project
 from openssi_build.rebuild.published import PublishedRepository
 from openssi_build.repository import plan
 from openssi_build.repository.formats import own_stanzas
+from openssi_build.repository.keyring_package import KEYRING_PACKAGE
 from openssi_build.upstream.debian_packages import DebianPackage, parse_package, parse_source
 
 
@@ -45,7 +47,9 @@ def compare_packages(
         package = published.package
         if only in ("", package.source):
             stanza = sources.get((package.source.encode(), package.source_version.encode()))
-            if stanza is None:
+            if stanza is None and package.name == KEYRING_PACKAGE:
+                yield Verdict(package.name, package.version, _compare_keyring(repository, published, directory))
+            elif stanza is None:
                 yield Verdict(package.name, package.version, _compare_with_debian(project, package))
             else:
                 built.setdefault(stanza, []).append(published)
@@ -60,6 +64,15 @@ def _read_newest_packages(project: Project, repository: PublishedRepository) -> 
     for _, stanzas in sorted(by_name.items()):
         newest = plan.sort_by_version(stanzas)[-1]
         yield _PublishedPackage(own_stanzas.stanza_files(newest)[0][0], parse_package(newest.decode()))
+
+
+def _compare_keyring(repository: PublishedRepository, published: _PublishedPackage, directory: Path) -> str:
+    """Return the difference of the keyring package from one with its keys, source and pin, and the scripts of this toolchain."""
+    path, package = published
+    theirs = repository.fetch_file(path, package.sha256, directory / "published" / package.filename)
+    ours = remake_keyring_package(theirs, directory / KEYRING_PACKAGE)
+    is_same = hash_file(ours) == package.sha256
+    return "" if is_same else describe_difference(repository, path, package.sha256, ours, directory / "published")
 
 
 def _compare_with_debian(project: Project, package: DebianPackage) -> str:

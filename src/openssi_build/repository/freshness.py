@@ -31,6 +31,7 @@ class Allowed:
     older: bool = False  # than what was published last
     expired: bool = False
     future: bool = False
+    reinstall_keyring: bool = False  # installed clients cannot follow: see installed_clients.py
 
 
 NOTHING = Allowed()

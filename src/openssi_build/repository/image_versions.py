@@ -96,6 +96,11 @@ class BootImagePlan:
     new: tuple[tuple[str, PublishedImages], ...] = ()
 
 
+def name_image_version(release: str, digest: str, signing: Iterable[str]) -> str:
+    """Return the version of the images of a ``release`` whose SHA256SUMS has this ``digest`` and is signed by the keys ``signing``."""
+    return f"{release}.{sha256(''.join([digest, *sorted(signing)]).encode()).hexdigest()[:12]}"
+
+
 def plan_images(
     repo: Path,
     settings: RepositorySettings,

@@ -21,7 +21,9 @@ class Refusals:
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
-        self._faults: dict[str, tuple[Error, int]] = {}  # by file or text, each with the number of packages that it names
+        self._faults: dict[
+            str, tuple[Error, int]
+        ] = {}  # by file or text, each with the number of packages that it names
 
     def note(self, fault: Error, count: int = 1, *, file: str = "") -> None:
         """Add a ``fault`` that names ``count`` packages, unless it is known, or another one of that ``file``."""

@@ -33,6 +33,9 @@ from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index import indexes, tables
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.store import COMPRESSIONS, ChunkStore
+from openssi_build.repository.installed_clients import check_installed_clients
+from openssi_build.repository.key_delivery import KeyDelivery
+from openssi_build.repository.keyring_package import KEYRING_PACKAGE
 from openssi_build.repository.new_packages import NewPackageReader
 from openssi_build.repository.pool import IncomingPackage
 from openssi_build.repository.refusals import PlacedPackages, Refusals
@@ -57,6 +60,8 @@ class SnapshotWriter:
         own_names: Sequence[str] = (),
         checks_pool: bool = True,
         discard_cache: bool = False,
+        keys: KeyDelivery | None = None,
+        checks_clients: bool = False,
     ) -> None:
         self.repo = repo
         self.settings = settings
@@ -66,6 +71,8 @@ class SnapshotWriter:
         self.dry_run = dry_run
         self.own_names = own_names
         self.checks_pool = checks_pool
+        self.keys = keys
+        self.checks_clients = checks_clients
         tag = sha256(f"{repo}\0{settings.suite}\0{settings.component}\0{tables.CUT}".encode()).hexdigest()[:16]
         self.cache = cache / "repository" / tag
         if discard_cache or (self.cache.exists() and not has_private_content(self.cache)):
@@ -123,12 +130,14 @@ class SnapshotWriter:
         note: str = "",
         *,
         foreign: Set[str] = frozenset(),
+        renew: bool = False,
     ) -> Snapshot:
         """Add files by SUITE/COMPONENT, those of ``foreign`` built elsewhere; see RepositoryWriter.publish()."""
         self.checks_pool |= any(path.startswith(f"{self.repo}/") for path in foreign)  # it may be in another's place
         renewed = self.checks_pool and self.files.check(self.repo, self.tables)
         image_versions.list_image_sums(self.repo, self.boot)
         plans, edited = self._plan_packages(new, foreign)
+        edited = self._add_keyring(plans, edited)
         added = [package for place_plan in plans.values() for package in place_plan.added]
         plan.refuse_shared_paths(added)
         for place, place_plan in plans.items():
@@ -140,7 +149,8 @@ class SnapshotWriter:
                 self.repo, own, self.boot, boot_images.get(place, ()), self._read_current_images
             )
             boot = image_versions.BootImagePlan(boot.listed | decided_images.listed, boot.new + decided_images.new)
-        same = edited == self.tables and boot.listed == self.boot
+        boot = self._sign_images(boot)
+        same = not renew and edited == self.tables and boot.listed == self.boot
         same = same and self.before is not None and self.before.kernels == snapshots.read_kernel_records(self.repo)
         if self.before and same and self.before.identity == self.identity and not self._needs_renewal():
             if renewed or self.reader.has_new_notes:
@@ -150,6 +160,16 @@ class SnapshotWriter:
         changes, retirements = self._list_changes(plans, edited)
         note = ", ".join(filter(None, (note if self.before else "first publish", retirements)))
         return self._publish(edited, added, boot, changes, note)
+
+    def _add_keyring(self, plans: dict[str, plan.PackagePlan], edited: dict[str, IndexTable]) -> dict[str, IndexTable]:
+        """Return the ``edited`` tables with the present keyring package in each suite, and add that to the ``plans``."""
+        own = self.keys.plan_keyring(edited) if self.keys else {}
+        for place, place_plan in own.items():
+            plans.setdefault(place, plan.PackagePlan()).extend(place_plan)
+        return self._edit(own, edited) if own else edited
+
+    def _sign_images(self, boot: image_versions.BootImagePlan) -> image_versions.BootImagePlan:
+        return self.keys.sign_images(boot, self.date, self._read_current_images) if self.keys else boot
 
     def _leave_unchanged(self, public: Snapshot) -> Snapshot:
         if self.dry_run:
@@ -198,6 +218,8 @@ class SnapshotWriter:
     ) -> dict[str, plan.PackagePlan]:
         """Return the plans that add ``packages`` to the tables ``edited``; raises Error for the first one that is refused."""
         self._check_allowed(list(chain.from_iterable(packages.values())), foreign)
+        if self.keys:
+            packages = self.keys.leave_out_keyrings(packages, foreign, self.say)
         if len(self.settings.places) > 1:
             plan.refuse_clashes(edited, packages)
         plans = {
@@ -257,6 +279,8 @@ class SnapshotWriter:
     def withdraw(self, name: str, version: str, why: str) -> Snapshot:
         """Take a package out at once; see RepositoryWriter.withdraw()."""
         choice = withdrawn.choose_version(self.repo, self.tables, self.withdrawn, name, version)
+        if self.keys and name == KEYRING_PACKAGE and choice.published:
+            raise Error(f"{name} {choice.version}: clients need it", hint="a change of the keys (inv keys) replaces it")
         plans = self._plan_removal(self.tables, choice.published)
         edited = self._edit(plans, self.tables)
         dropped = (*publish_changes.list_changes(plans, edited, self.settings.main_place).dropped, *choice.dropped)
@@ -268,9 +292,11 @@ class SnapshotWriter:
         stanzas = (stanza for place_plan in plans.values() for stanza in place_plan.dropped)
         if siblings := withdrawn.list_siblings(stanzas, edited):
             self.say(f"still published, from the same source: {', '.join(siblings)}")
+        edited = self._add_keyring(plans, edited)
+        added = [package for place_plan in plans.values() for package in place_plan.added]
         changes, retirements = self._list_changes(plans, edited)
         note = ", ".join(filter(None, (f"withdrawn: {name} {choice.version}: {why}", retirements)))
-        return self._publish(edited, [], image_versions.BootImagePlan(self.boot), changes, note)
+        return self._publish(edited, added, self._sign_images(image_versions.BootImagePlan(self.boot)), changes, note)
 
     def _plan_removal(
         self, current: Mapping[str, IndexTable], doomed: Set[tuple[bytes, bytes, bytes]]
@@ -310,20 +336,24 @@ class SnapshotWriter:
             name: old_tables[name] if f"dists/{name}".startswith(prefixes) else self.tables[name]
             for name in self.tables
         }
+        plans: dict[str, plan.PackagePlan] = {}
         edited = self._leave_out_withdrawn(edited)
+        without_new_keyring, edited = edited, self._add_keyring(plans, edited)  # keys never go back
         old, new = tables.stanzas_by_place(self.tables), tables.stanzas_by_place(edited)
         listed_images = snapshots.read_boot_images(self.repo, target)
         boot = {place: versions for place, versions in self.boot.items() if not place.startswith(prefixes)}
         boot |= {place: versions for place, versions in listed_images.items() if place.startswith(prefixes)}
         assert self.before  # it has snapshots
-        if old == new and boot == self.boot:
+        images = self._sign_images(image_versions.BootImagePlan(boot))
+        if old == new and images.listed == self.boot:
             return self._leave_unchanged(self.before)
         before = retired.read_published_stanzas(self.repo, self.before, self.settings)
-        self.files.check(self.repo, edited)
+        self.files.check(self.repo, without_new_keyring)
         image_versions.list_image_sums(self.repo, boot)
         changes = publish_changes.compare_stanzas(before, new, self.settings.main_place)
         note = f"{suite} back to {target.number}".strip()
-        return self._publish(edited, [], image_versions.BootImagePlan(boot), changes, note)
+        added = [package for place_plan in plans.values() for package in place_plan.added]
+        return self._publish(edited, added, images, changes, note)
 
     def _publish(
         self,
@@ -336,11 +366,15 @@ class SnapshotWriter:
         trees = tables.release_trees(self.settings) | self.retired
         if self.before and self.before.identity != self.identity and not self.info_change:
             retired.refuse_info_changes(self.repo, self.before, trees, self.settings)
+        has_new_keyring = any(change.package == KEYRING_PACKAGE for change in changes.added)
+        if self.before and self.checks_clients and (self.before.identity != self.identity or has_new_keyring):
+            suites = {suite.codename: suite for suite in self.settings.suites}
+            check_installed_clients(self.repo, self.before, str(self.repo), self.signer.fingerprints, suites)
         changes, note = publish_changes.add_image_changes(self.boot, boot.listed, changes, note, self.settings)
-        if self.dry_run and self.before:
+        if self.dry_run:
             for line in snapshot_records.format_change_lines(changes):
                 self.say(f"would {line}")
-            return self.before
+            return self.before or Snapshot(0, self.date, 0, "", self.identity, (), {}, 0, 0, "")
         placed = placing.place_files(self.repo, added, self.files, boot.new)
         snapshot = None
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from openssi_build.repository.formats.release import FUTURE_S, ReleaseSigner
 from openssi_build.repository.image_versions import PublishedImages
 from openssi_build.repository.index.chunks import IndexTable
 from openssi_build.repository.index.store import StaleCache
+from openssi_build.repository.key_delivery import KeyDelivery
+from openssi_build.repository.keyring_package import KeyringPackage
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.repository.snapshot_writer import SnapshotWriter
 from openssi_build.settings import DAY_S, RepositorySettings
@@ -42,7 +45,8 @@ class RepositoryWriter:
     ``settings``, but not for packages that were built elsewhere: clients would upgrade to these. With ``dry_run`` the changes are printed instead of made, and the result is the public snapshot.
     With ``pages`` the web page and the other files beside the indexes follow each snapshot, under the same lock.
     With ``checks_pool`` a publish looks at every file of the pool, and fails if one is missing or has changed; without, only at those of
-    the packages with the names that it adds.
+    the packages with the names that it adds. With ``keyring`` each snapshot brings that package to every suite, and signs the boot images
+    again if the keys have changed; it is refused if installed clients could not follow, unless ``reinstall_keyring``.
     """
 
     repo: Path
@@ -56,6 +60,8 @@ class RepositoryWriter:
     own_names: Sequence[str] = ()
     pages: bool = False
     checks_pool: bool = True
+    keyring: KeyringPackage | None = None
+    reinstall_keyring: bool = False
 
     def publish(
         self,
@@ -76,8 +82,13 @@ class RepositoryWriter:
         foreign = {os.path.abspath(path) for paths in (others or {}).values() for path in paths}  # noqa: PTH100 - as strings
         return self._write(lambda writer: writer.add(packages, {place: boot_images}, foreign=foreign))
 
+    def renew(self) -> Snapshot:
+        """Publish the packages and boot images of the public snapshot again, with a new date."""
+        return self._write(lambda writer: writer.add({}, {}, "signed again", renew=True))
+
     def promote(self, names: Sequence[str], source: str, to: str) -> Snapshot:
         """Publish packages and boot images of the suite ``source`` in the suite ``to`` as well; see promotion.choose_packages()."""
+        source, to = (self.settings.find_suite(name).codename for name in (source, to))
         return self._write(lambda writer: writer.promote(names, source, to))
 
     def republish(self, number: int, suite: str = "") -> Snapshot:
@@ -86,6 +97,7 @@ class RepositoryWriter:
         With ``suite`` only those of this suite; suites that the snapshot lacks stay as they are. When they are public already,
         nothing is written and the public snapshot is returned.
         """
+        suite = suite and self.settings.find_suite(suite).codename
         return self._write(
             lambda writer: writer.republish(snapshots.read_snapshot(self.repo, number), suite), discard_cache=True
         )
@@ -155,7 +167,11 @@ class RepositoryWriter:
         before = os.umask(0o022)  # readable by everyone, directories too: a web server runs as another user
         try:
             self.repo.mkdir(parents=True, exist_ok=True)
-            with pool.without_garbage_collection(), self._lock():
+            with pool.without_garbage_collection(), self._lock(), contextlib.ExitStack() as stack:
+                keys = None
+                if self.keyring:
+                    directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ossi-")))
+                    keys = KeyDelivery(self.repo.absolute(), self.settings, self.signer, self.keyring, directory)
                 yield partial(
                     SnapshotWriter,
                     self.repo.absolute(),
@@ -168,6 +184,8 @@ class RepositoryWriter:
                     dry_run=self.dry_run,
                     own_names=self.own_names,
                     checks_pool=self.checks_pool,
+                    keys=keys,
+                    checks_clients=bool(keys) and not self.reinstall_keyring,
                 )
         except OSError as problem:
             place = problem.filename2 or problem.filename or self.repo

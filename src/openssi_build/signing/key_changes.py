@@ -17,14 +17,13 @@ from openssi_build.signing.new_keys import KeyRequest
 
 SIGNS, STANDBY = "signs", "standby"  # the uses of a key
 _HOME = Path("out/keys/gnupg")
+_PUBLISHED = Path("packaging/published.toml")
 _LATER = "when every client has the new openssi-archive-keyring: inv keys rotate --finish"
 _RETIRED = (
     "remove the new entry of [signing] retired when no snapshot and no boot image is signed by the old key any more"
 )
 _COPY_BACK = "copy it back from where you keep it"
-_PUBLISH = (
-    "commit openssi.toml and packaging, then build and publish: clients follow with their next update and upgrade"
-)
+_PUBLISH = "commit openssi.toml and packaging, then inv renew and inv publish: clients follow with their next update and upgrade"
 
 
 @dataclass(frozen=True)
@@ -37,6 +36,7 @@ class KeyChange:
     states: Mapping[str, str]
     uses: Sequence[str]
     apply: Callable[[], str]
+    successors: Sequence[str] = ()  # primary keys that are to sign in place of those that clients get signatures of now
 
     def describe(self, request: KeyRequest) -> str:
         """Return a line for each key that changes or is new."""
@@ -58,8 +58,8 @@ def plan_first_keys(project: Project, request: KeyRequest) -> KeyChange:
     _require_no_variable(settings)
     home = settings.home or _HOME
     new_keys.check_keyring_directory(project.root / home.expanduser())
-    # Snapshots that the development key has signed stay.
-    development = project.repo.exists() and (project.root / signers.DEVELOPMENT_KEY).exists()
+    # Snapshots that the development key has signed stay only where a target has got them.
+    development = all(path.exists() for path in (project.root / _PUBLISHED, project.root / signers.DEVELOPMENT_KEY))
 
     def apply() -> str:
         fingerprint = new_keys.make_keyring_key(project, project.root / home.expanduser(), request)
@@ -120,6 +120,7 @@ def plan_end_of_rotation(project: Project) -> KeyChange:
         dict.fromkeys(settings.keys[:-1] or old_keys, "retired"),
         (),
         end_in_keyring if settings.keys else end_in_variable,
+        (newest,),
     )
 
 
@@ -212,7 +213,7 @@ def plan_revocation(project: Project, request: KeyRequest) -> KeyChange:
         path.unlink()  # it is in the keyring now
         return f"{standby} signs from now on; {_PUBLISH}"
 
-    return KeyChange(dict.fromkeys(lost, "revoked") | {standby: SIGNS}, (STANDBY,), apply)
+    return KeyChange(dict.fromkeys(lost, "revoked") | {standby: SIGNS}, (STANDBY,), apply, (standby,))
 
 
 def _require_no_variable(settings: SigningSettings) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from rich.table import Table
@@ -59,10 +59,12 @@ def manage_keys(
     secret: bool = False,
     dry_run: bool = False,
     as_json: bool = False,
+    check_successors: Callable[[Sequence[str]], None] | None = None,
 ) -> None:
     """Carry out ``action`` (list, make, export, rotate, standby or revoke) and print the result; Error names an unknown one.
 
     With ``dry_run`` it checks settings and keys, and prints the keys that would be added, ended or changed.
+    ``check_successors`` is given the keys that are to sign in place of the present ones, and may refuse them by an Error.
     """
     if as_json and action != "list":
         raise Error(f"inv keys {action}: --json goes with the list alone", hint="inv keys --json")
@@ -74,6 +76,8 @@ def manage_keys(
         request = KeyRequest(name, expires, algorithm)
         ends = finish and action == "rotate"
         change = key_changes.plan_end_of_rotation(project) if ends else _PLANS[action](project, request)
+        if check_successors and change.successors:
+            check_successors(change.successors)
         project.say(change.describe(request) if dry_run else change.apply())
         if not dry_run:
             _name_stale_copies(project, change)

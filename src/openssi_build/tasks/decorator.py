@@ -23,6 +23,7 @@ from openssi_build.sources import SOURCES, has_sources
 from openssi_build.tasks.task_needs import provide_for_tasks
 
 DRY_RUN_HELP = "print the changes, and make none"
+REINSTALL_HELP = "go on though installed clients cannot follow: each one then needs the new keyring package by hand"
 ROOT = SOURCES  # the site, unless the configuration of invoke names another one by SITE_KEY
 SITE_KEY = "openssi_site"
 _OF_INV = ("h", "v")  # short flags of `inv` itself, which count after a task's name, too
@@ -114,10 +115,16 @@ def _required_parameters(body: Callable[..., None]) -> list[str]:
 
 
 def task(
-    *, word: str = "", several: bool = False, former: tuple[str, ...] = (), help: Mapping[str, str] | None = None
+    *,
+    name: str = "",
+    word: str = "",
+    several: bool = False,
+    former: tuple[str, ...] = (),
+    help: Mapping[str, str] | None = None,
 ) -> Callable[[Callable[..., None]], Any]:
     """Make a task of a function whose first parameter is the Project; ``help`` explains each other parameter.
 
+    It has the function's name, unless ``name`` is given.
     The flag ``word`` may be given without its name, and with ``several`` more than once: its value is a list. It also has
     the ``former`` names. The value of a flag for a ``Path | None`` is a path, None where it is not given or empty. A new
     parameter goes last: invoke gives out the short flags in their order.
@@ -127,13 +134,13 @@ def task(
     texts = dict(help or {})
 
     def decorate(body: Callable[..., None]) -> Any:
-        name = body.__name__.replace("_", "-")
+        typed = name or body.__name__.replace("_", "-")
         paths = [parameter for parameter, kind in get_type_hints(body).items() if kind == Path | None]
 
         @wraps(body)
         def guarded(context: Context, **flags: Any) -> None:
             if context.config.run.dry:  # plain invoke has that flag, for commands of its own runner
-                print(f"error: {name}: --dry would change everything; some tasks have --dry-run", file=sys.stderr)
+                print(f"error: {typed}: --dry would change everything; some tasks have --dry-run", file=sys.stderr)
                 sys.exit(2)
             new_task.check_flags(flags)
             for parameter in paths:
@@ -142,10 +149,12 @@ def task(
             with errors_as_one_line():
                 root = find_site(cast("Mapping[str, Any]", context.config))
                 project = open_project(root)
-                provide_for_tasks(root, [(name, flags)])
+                provide_for_tasks(root, [(typed, flags)])
                 body(project, **flags)
 
-        new_task: Any = tasks.task(guarded, klass=WordTask, help=dict(texts), iterable=[word] if several else [])
+        new_task: Any = tasks.task(
+            guarded, name=name or None, klass=WordTask, help=dict(texts), iterable=[word] if several else []
+        )
         new_task.word, new_task.several, new_task.former = word, several, former
         return new_task
 

@@ -25,6 +25,7 @@ from openssi_build.upstream import apt
 _FLAG = re.compile(r"Flag <Argument: (\S+)[^>]*>")
 # Flags of invoke's runner, which no task uses: --dry would be accepted, and all done nevertheless.
 _OF_RUNNER = {"command-timeout", "config", "dry", "echo", "hide", "prompt-for-sudo-password", "pty", "warn-only"}
+_IN_A_CHAIN = ("build-repo", "renew", "publish", "verify-repo")
 
 
 @dataclass(frozen=True)
@@ -101,7 +102,8 @@ class InvProgram(Program):
 def with_flags(argv: Sequence[str], tasks: Mapping[str, Task]) -> list[str]:  # type: ignore[type-arg]
     """Return ``argv`` with the flag ``word`` of ``tasks`` before the word, or the several words, of a task.
 
-    They may stand before and after its other flags; but right after a flag, the name of a task begins that task.
+    They may stand before and after its other flags; but right after a flag, the name of a task begins that task. So do some
+    right after publish and pull: ``pull renew publish`` are three tasks, but ``publish test`` names a target.
     """
     result: list[str] = []
     task: WordTask | None = None  # that takes a word
@@ -126,7 +128,7 @@ def with_flags(argv: Sequence[str], tasks: Mapping[str, Task]) -> list[str]:  # 
             current_task = tasks[token]
             task = current_task if isinstance(current_task, WordTask) and current_task.word else None
             flags = {to_flag(name): argument for argument in current_task.get_arguments() for name in argument.names}
-            flag, after_flag = None, False
+            flag, after_flag = None, token in ("publish", "pull") and following in _IN_A_CHAIN
         result.append(token)
     return result
 

@@ -6,8 +6,9 @@ from pathlib import Path
 
 from openssi_build.project import Project
 from openssi_build.settings import ADDRESSES
-from openssi_build.tasks.decorator import DRY_RUN_HELP, task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, REINSTALL_HELP, task
 
+_TARGET = f"name of a [[publish]] table, by default the only one, or an address: {ADDRESSES}"
 _OLDER = "change a repository that is older than the last published state"
 _EXPIRED = "change a repository whose Release has expired: it may be an old copy"
 _FUTURE = "change a repository whose Release is dated in the future, and date the next one by this clock"
@@ -25,6 +26,7 @@ _FUTURE = "change a repository whose Release is dated in the future, and date th
         "development_key": "sign with this checkout's development key, whatever keys are set: a repository to try",
         "date": "of the new Release, in seconds since 1970; by default now",
         "allow_releaseinfo_change": "change what apt-get update takes only with this flag on each client: origin, label, priority",
+        "reinstall_keyring": REINSTALL_HELP,
     }
 )
 def build_repo(
@@ -39,6 +41,7 @@ def build_repo(
     development_key: bool = False,
     date: int = 0,
     allow_releaseinfo_change: bool = False,
+    reinstall_keyring: bool = False,
 ) -> None:
     """Build all packages and publish them, signed, in out/repo.
 
@@ -52,12 +55,42 @@ def build_repo(
         strict=strict,
         fresh=fresh,
         no_cache=no_cache,
-        allowed=Allowed(older, expired, future),
+        allowed=Allowed(older, expired, future, reinstall_keyring),
         without_key=unsigned,
         development_key=development_key,
         date=date or None,
         info_change=allow_releaseinfo_change,
     )
+
+
+@task(
+    help={
+        "older": _OLDER,
+        "expired": _EXPIRED,
+        "future": _FUTURE,
+        "unsigned": "without the secret key: leave out/repo alone and make out/unsigned, for inv sign",
+        "date": "of the new Release, in seconds since 1970; by default now",
+        "reinstall_keyring": REINSTALL_HELP,
+    }
+)
+def renew(
+    project: Project,
+    older: bool = False,
+    expired: bool = False,
+    future: bool = False,
+    unsigned: bool = False,
+    date: int = 0,
+    reinstall_keyring: bool = False,
+) -> None:
+    """Sign out/repo again before it expires, without a build.
+
+    It also brings changed keys and settings to every suite. inv publish uploads the result.
+    """
+    from openssi_build.renewal import renew_repository
+    from openssi_build.repository.freshness import Allowed
+
+    allowed = Allowed(older, expired, future, reinstall_keyring)
+    renew_repository(project, allowed=allowed, without_key=unsigned, date=date or None)
 
 
 @task(
@@ -79,7 +112,7 @@ def sign(project: Project, second: Path | None = None, older: bool = False) -> N
 @task(
     word="repo",
     help={
-        "repo": "a directory or a URL; by default out/repo",
+        "repo": "a directory, a URL, or the name of a [[publish]] table; by default out/repo",
         "keyring": "public keys to check by; by default those of [signing]",
         "quick": "by the rules only, without apt in chroots",
         "json": "the checks and the faults, as JSON",
@@ -93,8 +126,11 @@ def verify_repo(
     The apt of each Debian release that has clients runs in a chroot: half a minute.
     """
     from openssi_build.verify import verifier
+    from openssi_build.verify.target_address import find_public_address
 
-    verifier.verify_repository(project, repo, keyring=keyring, with_clients=not quick, as_json=json)
+    verifier.verify_repository(
+        project, find_public_address(project, repo), keyring=keyring, with_clients=not quick, as_json=json
+    )
 
 
 @task(help={"json": "as JSON, with all changes"})
@@ -103,6 +139,23 @@ def snapshots(project: Project, json: bool = False) -> None:
     from openssi_build import history
 
     history.print_snapshots(project.repo, as_json=json)
+
+
+@task(
+    name="list",
+    word="words",
+    several=True,
+    help={
+        "words": "parts of the name or the description; with '*' the whole name",
+        "suite": "this one alone",
+        "json": "as JSON",
+    },
+)
+def list_packages(project: Project, words: list[str] | None = None, suite: str = "", json: bool = False) -> None:
+    """List or search the packages of out/repo (list kernel)."""
+    from openssi_build.package_list import print_packages
+
+    print_packages(project, words or [], suite=suite, as_json=json)
 
 
 @task(
@@ -162,7 +215,7 @@ def add(
 ) -> None:
     """Add packages that were built elsewhere (add tool.deb).
 
-    Their names must be in packages of [repository]. An [[include]] table adds them in each build.
+    It needs no build before. Their names must be in packages of [repository]. An [[include]] table adds them in each build.
     """
     from openssi_build import history
     from openssi_build.repository.freshness import Allowed
@@ -244,24 +297,26 @@ def withdraw(
 @task(
     word="to",
     help={
-        "to": f"name of a [[publish]] table, or an address: {ADDRESSES}",
+        "to": _TARGET,
         "dry_run": DRY_RUN_HELP,
         "rollback": "first make the packages and boot images of this snapshot the public ones again",
         "development_key": "publish, for a trial, a repository signed by the development key of this checkout",
         "older": "publish a repository that does not descend from the last published state",
         "expired": "publish a Release that has expired, which clients refuse",
         "future": "publish a Release of the future, or one older than that of the target, which was of the future",
+        "reinstall_keyring": REINSTALL_HELP,
     },
 )
 def publish(
     project: Project,
-    to: str,
+    to: str = "",
     dry_run: bool = False,
     rollback: int = 0,
     development_key: bool = False,
     older: bool = False,
     expired: bool = False,
     future: bool = False,
+    reinstall_keyring: bool = False,
 ) -> None:
     """Bring the changes of out/repo to where clients fetch it.
 
@@ -272,24 +327,24 @@ def publish(
 
     terminal.publish_to_target(
         project,
-        to,
+        project.settings.name_target(to),
         dry_run=dry_run,
         rollback=rollback,
         development_key=development_key,
-        allowed=Allowed(older, expired, future),
+        allowed=Allowed(older, expired, future, reinstall_keyring),
     )
 
 
 @task(
     word="from",
     help={
-        "from_": f"name of a [[publish]] table, or an address: {ADDRESSES}",
+        "from_": _TARGET,
         "older": "take a repository that is older than the last published state, or none",
         "expired": "take a repository whose Release has expired: it may be an old copy",
         "future": "take a repository whose Release is dated in the future: the clock of its publisher was wrong",
     },
 )
-def pull(project: Project, from_: str, older: bool = False, expired: bool = False, future: bool = False) -> None:
+def pull(project: Project, from_: str = "", older: bool = False, expired: bool = False, future: bool = False) -> None:
     """Download the published repository into out/repo.
 
     The next build adds to it. A CI job, which has no repository of its own, begins with this.
@@ -297,4 +352,4 @@ def pull(project: Project, from_: str, older: bool = False, expired: bool = Fals
     from openssi_build.publish import terminal
     from openssi_build.repository.freshness import Allowed
 
-    terminal.pull_from_target(project, from_, Allowed(older, expired, future))
+    terminal.pull_from_target(project, project.settings.name_target(from_), Allowed(older, expired, future))

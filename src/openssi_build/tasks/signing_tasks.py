@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from openssi_build.project import Project
-from openssi_build.tasks.decorator import DRY_RUN_HELP, task
+from openssi_build.tasks.decorator import DRY_RUN_HELP, REINSTALL_HELP, task
 
 
 @task(
@@ -18,6 +20,7 @@ from openssi_build.tasks.decorator import DRY_RUN_HELP, task
         "secret": "export: the secret keys, for a CI secret",
         "dry_run": DRY_RUN_HELP,
         "json": "list: as JSON",
+        "reinstall_keyring": REINSTALL_HELP,
     },
 )
 def keys(
@@ -31,11 +34,17 @@ def keys(
     secret: bool = False,
     dry_run: bool = False,
     json: bool = False,
+    reinstall_keyring: bool = False,
 ) -> None:
     """List, make, export, rotate or revoke the signing keys."""
     from openssi_build.signing.keys import manage_keys
 
+    def check_successors(signing: Sequence[str]) -> None:
+        from openssi_build.history import check_next_keys
+
+        check_next_keys(project, signing, is_urgent=action == "revoke")
+
     manage_keys(
         project, action, name=name, expires=expires, algorithm=algorithm, finish=finish, output=output, secret=secret,
-        dry_run=dry_run, as_json=json,
+        dry_run=dry_run, as_json=json, check_successors=None if reinstall_keyring else check_successors,
     )  # fmt: skip

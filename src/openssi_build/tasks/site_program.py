@@ -9,19 +9,26 @@ from invoke.context import Context
 from invoke.tasks import Task
 
 import openssi
+from openssi_build.settings import ADDRESSES
 from openssi_build.tasks.collection import collect_tasks
 from openssi_build.tasks.decorator import errors_as_one_line
 from openssi_build.tasks.program import InvProgram
 
 _NAME = "openssi-build"
+_INIT_HELP = {
+    "uri": "the address at which clients will find the repository",
+    "to": f"where inv publish puts it: {ADDRESSES}",
+    "testing": "add a second suite, which gets builds and added packages first",
+    "packages": "names of packages that inv add may publish, with commas between them",
+}
 
 
-def init(_: Context) -> None:
+def init(_: Context, uri: str = "", to: str = "", testing: bool = False, packages: str = "") -> None:
     """Make this directory a site: openssi.toml and tasks.py."""
-    from openssi_build.new_site import make_site
+    from openssi_build.new_site import SiteChoices, make_site
 
     with errors_as_one_line():
-        make_site(Path.cwd(), print)
+        make_site(Path.cwd(), print, SiteChoices(uri, to, testing, tuple(packages.replace(",", " ").split())))
 
 
 class SiteProgram(InvProgram):
@@ -37,7 +44,7 @@ class SiteProgram(InvProgram):
         else:
             self.collection = collect_tasks(site or start)
         if "init" not in self.collection:
-            self.collection.add_task(Task(init))
+            self.collection.add_task(Task(init, help=dict(_INIT_HELP), auto_shortflags=False))
 
 
 def main() -> None:

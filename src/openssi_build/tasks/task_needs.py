@@ -22,9 +22,9 @@ GROUPS: Mapping[str, Sequence[str]] = {
     **dict.fromkeys(("derived", "docs", "keys", "verify-repo"), CHROOT_GROUPS),
     **dict.fromkeys(("initrd", "qualify", "nics", "nic-drivers"), KERNEL_GROUPS),
     **dict.fromkeys(("netboot-images", "boot-medium"), IMAGE_GROUPS),
-    **dict.fromkeys(("sign", "rollback", "add", "promote", "withdraw", "publish", "pull"), ("gpg",)),
+    **dict.fromkeys(("sign", "renew", "rollback", "add", "promote", "withdraw", "publish", "pull"), ("gpg",)),
     **dict.fromkeys(("verify-netboot", "firmware-files"), ("gpg",)),
-    "snapshots": (),
+    **dict.fromkeys(("snapshots", "list"), ()),
     "reproduce": (*CHROOT_GROUPS, "git"),
     "serve-netboot": (*IMAGE_GROUPS, "serve", "ip"),
     "lab": LAB_GROUPS,
@@ -70,7 +70,8 @@ def find_task_needs(root: Path, name: str, flags: Mapping[str, Any]) -> TaskNeed
 def _is_over_ssh(root: Path, target: str) -> bool:
     from openssi_build.publish.targets import registry
 
-    return registry.is_ssh_target(load_settings(root).publish, target, root)
+    settings = load_settings(root)
+    return registry.is_ssh_target(settings.publish, settings.name_target(target), root)
 
 
 def provide_for_tasks(root: Path, calls: Sequence[tuple[str, Mapping[str, Any]]], *, install: bool = False) -> None:

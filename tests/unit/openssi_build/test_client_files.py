@@ -74,7 +74,7 @@ def test_lost_keys_leave_the_keyring_when_the_standby_key_has_signed_a_release_f
     (tmp_path / "lists").mkdir()
     (tmp_path / "lists/site_InRelease").write_bytes(release)
     (tmp_path / "apt.conf").write_text(f'Dir::State::Lists "{tmp_path}/lists";\n')
-    script = (root / "debian/client/forget-lost-keys").read_text()
+    script = (root / "packaging/keyring/forget-lost-keys").read_text()
     for place, other in ((KEYRING, Path(KEYRING).name), ("/usr/share/openssi-archive-keyring/keys", "keys")):
         assert f"={place}\n" in script
         script = script.replace(f"={place}\n", f"={tmp_path}/{other}\n")
