@@ -5,7 +5,8 @@
 #   - second: likewise; it makes the second build
 #   - secrets: protected, not privileged, and with no other tag; it has the credentials of the target
 #   - signer: likewise; it has the signing key, and in its config.toml cap_add = ["SYS_ADMIN"], to sign without a network
-# For the long tests: a pipeline schedule for the default branch (Build > Pipeline schedules), and runners that allow a job 6 hours.
+# Make a weekly pipeline schedule for the default branch (Build > Pipeline schedules). It runs the long tests, for which runners must allow a
+# job 6 hours, and the jobs of a tag, which then renew what is published: without that the repository expires.
 # To publish: in openssi.toml a [[publish]] table named "site" and [signing] keyring; in the settings of the project
 #   - protected tags v*: who may push one may ask for a signature
 #   - "Minimum role to use pipeline variables": no one allowed. A job can start a pipeline, and variables would steer the signer
@@ -109,6 +110,8 @@ trial:
   cache: [] # what is signed comes from this checkout and Debian's signed archive alone
   rules:
     - if: $CI_COMMIT_TAG =~ /^v/ && $CI_PIPELINE_SOURCE != "schedule"
+    - if: $CI_PIPELINE_SOURCE == "schedule"
+      exists: [packaging/published.toml]
   artifacts:
     paths: [out/job]
     expire_in: 14 days
@@ -146,7 +149,7 @@ sign:
   stage: sign
   tags: [signer]
   needs:
-    - { job: test, artifacts: false }
+    - { job: test, artifacts: false, optional: true } # a schedule has none
     - { job: build, artifacts: false }
     - { job: rebuild, artifacts: false }
   timeout: 15 minutes

@@ -1,10 +1,12 @@
 # Test each push, and run the long tests each week; on a tag vVERSION also build twice, sign what both builds have in common, and publish it.
+# Each week the jobs of a tag also renew what is published, or it would expire. GitHub stops the schedule of a public repository after 60 days
+# without a commit.
 #
 # To publish: in openssi.toml a [[publish]] table named "site" and [signing] keyring; in the settings of the repository
 #   - a ruleset that protects the tags v*: who may push one may ask for a signature
-#   - an environment "signing" with the secrets OPENSSI_SIGNING_KEY and OPENSSI_SIGNING_PASSPHRASE, for the tags v* alone, and with reviewers:
-#     nothing is signed before one of them has approved
-#   - an environment "target" with the secrets of the target, for the tags v* alone: see .ci/release
+#   - an environment "signing" with the secrets OPENSSI_SIGNING_KEY and OPENSSI_SIGNING_PASSPHRASE, for the tags v* and the default branch
+#     alone, and with reviewers: nothing is signed before one of them has approved. One approved renewal in four weeks is enough
+#   - an environment "target" with the secrets of the target, for the same refs alone: see .ci/release
 # No other job gets a secret. Versions of packages that stay public: keep in openssi.toml.
 #
 # Any job of a run can replace an artifact of another one, but not its outputs. Each job of a tag says there which files it leaves, and the
@@ -162,7 +164,7 @@ jobs:
   # From here on without a cache: what is signed comes from this checkout and Debian's signed archive alone.
   pull:
     name: pull
-    if: startsWith(github.ref, 'refs/tags/v')
+    if: startsWith(github.ref, 'refs/tags/v') || github.event_name == 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 30
     environment: target
@@ -179,8 +181,10 @@ jobs:
         with:
           persist-credentials: false
       - name: Install what the next step needs, without a secret
+        if: github.event_name != 'schedule' || hashFiles('packaging/published.toml') != ''
         run: ./inv --install-only pull --from site
       - name: Download the published repository
+        if: github.event_name != 'schedule' || hashFiles('packaging/published.toml') != ''
         id: release
         run: .ci/release pull site
         env:
@@ -196,6 +200,7 @@ jobs:
   build:
     name: build
     needs: pull
+    if: needs.pull.outputs.sha256 != '' # else nothing was ever published
     runs-on: ubuntu-latest
     timeout-minutes: 60
     outputs:
@@ -229,6 +234,7 @@ jobs:
   rebuild: # the same on another machine
     name: rebuild
     needs: pull
+    if: needs.pull.outputs.sha256 != '' # else nothing was ever published
     runs-on: ubuntu-latest
     timeout-minutes: 60
     outputs:
@@ -262,6 +268,9 @@ jobs:
   sign:
     name: sign
     needs: [test, build, rebuild]
+    if: >-
+      !cancelled() && needs.build.result == 'success' && needs.rebuild.result == 'success'
+      && (needs.test.result == 'success' || github.event_name == 'schedule')
     runs-on: ubuntu-latest
     timeout-minutes: 15
     environment: signing
@@ -305,6 +314,7 @@ jobs:
   publish:
     name: publish
     needs: sign
+    if: ${{ !cancelled() && needs.sign.result == 'success' }} # also on the schedule, which skips the job test
     runs-on: ubuntu-latest
     timeout-minutes: 60
     environment: target

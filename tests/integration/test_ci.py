@@ -18,6 +18,7 @@ from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
 from openssi_build.packages import source_package
+from openssi_build.repository.snapshots import read_snapshots
 from openssi_build.signing import signers
 
 pytestmark = pytest.mark.integration
@@ -129,7 +130,7 @@ class Pipeline:
 
 @pytest.fixture(scope="module")
 def signing(cache: Path, built_repo: Path) -> tuple[str, bytes]:
-    """The secret and the public key that sign the repositories of the tests: packages that have it are in the cache."""
+    """The secret and the public key that sign the repositories of the tests."""
     needs("gpgv", "ssh", "sshd", "rsync", "git")
     with signers.open_signer(signers.DEVELOPMENT_SIGNING, cache / "trial") as signer:
         return signer.secret_keys().decode(), signer.public_keys()
@@ -172,6 +173,21 @@ def open_pipeline(
 def check_published(pipeline: Pipeline, uri: str) -> None:
     argv = ["./inv", "verify-repo", "--quick", "--repo", uri]
     assert b"no faults" in run.output(argv, cwd=pipeline.origin, env=pipeline.base, timeout=600)
+
+
+def check_renewal(pipeline: Pipeline, site: Path, schedule: Mapping[str, str]) -> None:
+    """Commit the state that the tag has published to ``site``, and run the jobs again with the variables of the ``schedule``."""
+    state = (pipeline.top / "log").read_text().rpartition("commit this as packaging/published.toml:\n")[2]
+    (pipeline.origin / "packaging/published.toml").write_text(state)
+    author = ["-c", "user.name=Test", "-c", "user.email=test@example.org"]
+    for words in (["add", "packaging"], [*author, "commit", "--quiet", "--message", "published"]):
+        run.run(["git", *words], cwd=pipeline.origin)
+    shutil.rmtree(pipeline.artifacts)
+    pipeline.base = {**pipeline.base, **schedule}
+    pipeline.run_jobs()
+    released, renewed = read_snapshots(site)
+    assert (renewed.note, renewed.indexes) == ("signed again", released.indexes)
+    assert renewed.valid_until > released.valid_until
 
 
 @contextlib.contextmanager
@@ -220,6 +236,7 @@ endpoint = "{objects.endpoint}"
             pipeline = open_pipeline(workflow, origin, cache, key, credentials)
             pipeline.run_jobs()
             check_published(pipeline, uri)
+            check_renewal(pipeline, tmp_path / "ssh/site", {"GITHUB_EVENT_NAME": "schedule", "GITHUB_REF_NAME": "main"})
         else:
             credentials = {"AWS_ACCESS_KEY_ID": "an-id-of-this-test", "AWS_SECRET_ACCESS_KEY": "a-secret-of-this-test"}
             pipeline = open_pipeline(

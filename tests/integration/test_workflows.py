@@ -114,6 +114,19 @@ def test_the_long_tests_run_by_the_schedule_alone(root: Path) -> None:
     assert github == gitlab == {"exhaustive", "failover"}
 
 
+def test_the_schedule_runs_the_jobs_of_a_tag_too(root: Path) -> None:
+    github, gitlab = jobs(root, GITHUB), jobs(root, GITLAB)
+    assert github["pull"]["if"].endswith(" || github.event_name == 'schedule'")
+    for job in (
+        "sign",
+        "publish",
+    ):  # GitHub skips all that follows a skipped job, unless it has a function of the status
+        assert "!cancelled() && " in github[job]["if"]
+    rule = {"if": '$CI_PIPELINE_SOURCE == "schedule"', "exists": ["packaging/published.toml"]}
+    assert [name for name, job in gitlab.items() if rule in job["rules"]] == list(RELEASE)
+    assert {"job": "test", "artifacts": False, "optional": True} in gitlab["sign"]["needs"]
+
+
 @pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
 def test_the_shards_have_each_file_of_failover_once_and_an_hour_for_it(root: Path, workflow: str) -> None:
     names = sorted(path.name for path in root.glob("tests/failover/test_*.py"))
@@ -185,7 +198,7 @@ def test_a_tag_is_built_only_if_the_state_of_the_release_before_is_committed(roo
     for name in (".ci", "debian", "packaging"):
         (tmp_path / name).mkdir()
     shutil.copy(root / ".ci/release", tmp_path / ".ci")
-    (tmp_path / "inv").write_text("#!/bin/sh\n")
+    (tmp_path / "inv").write_text("#!/bin/sh\n[ -e empty ] || mkdir -p out/repo/snapshots\n")
     (tmp_path / "inv").chmod(0o755)
     changelog, note = tmp_path / "debian/changelog", tmp_path / "packaging/published.toml"
 
@@ -196,6 +209,9 @@ def test_a_tag_is_built_only_if_the_state_of_the_release_before_is_committed(roo
         return err.partition(b"error: ")[2]
 
     third, second, first = "(3.2.0-1) trixie", "(3.1.0-1) trixie", "(3.0.0-1) trixie"
+    (tmp_path / "empty").touch()
+    assert pull(third, second, first) == b"", "a site that begins with this release"
+    (tmp_path / "empty").unlink()
     assert pull(first) == b""
     lacking = b"packaging/published.toml lacks the release 3.1.0-1 to site: commit"
     assert pull(third, second, first).startswith(lacking)
