@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -13,7 +12,7 @@ from openssi_build.repository import image_versions, snapshot_records, snapshots
 from openssi_build.repository.formats import own_stanzas
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.signing.signed_text import RevokedKeyError, SignedText, open_signed_text
-from openssi_build.stored_format import refuse_newer_json
+from openssi_build.stored_format import NewerFormatError, refuse_newer_json
 from openssi_build.verify import published_images, published_tree
 from openssi_build.verify.index_files import Digests, find_file_fault, unpack_index
 from openssi_build.verify.published_tree import PublishedTree
@@ -112,12 +111,15 @@ def _open_release(tree: PublishedTree, directory: str, prefix: str, keyring: byt
 
 def refuse_newer_tree(tree: PublishedTree) -> None:
     """Raise NewerFormatError if a later release has written ``tree``: by our rules it would seem to be full of faults."""
-    paths = [snapshot_records.LIST]
-    with contextlib.suppress(Error):  # the checks name it
+    try:
         numbers = list_published_snapshots(tree) or []
-        paths += [f"{snapshot_records.DIRECTORY}/{number}/{snapshot_records.RECORD}" for number in numbers[-1:]]
-    for path in paths:
-        refuse_newer_json(published_tree.read_tree_file(tree, path), f"{tree.name}/{path}")
+        records = (f"{snapshot_records.DIRECTORY}/{number}/{snapshot_records.RECORD}" for number in numbers[-1:])
+        for path in (snapshot_records.LIST, *records):
+            refuse_newer_json(published_tree.read_tree_file(tree, path), f"{tree.name}/{path}")
+    except NewerFormatError:
+        raise
+    except Error:
+        return  # the checks name it
 
 
 def read_inrelease(tree: PublishedTree, number: int) -> bytes | None:
