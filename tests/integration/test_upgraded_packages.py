@@ -27,19 +27,11 @@ def test_dpkg_asks_nothing_and_leaves_nothing_of_the_earlier_release(
         assert code == 0, output
         session.run(["ssi-addnode", "--yes", "--node-number", "2", "--mac", "52:54:00:00:00:02"])
         session.run(["sh", "-c", "echo cron.service 2 >>/etc/openssi/services; rm /debs/*"])
-        settings = tree / "cluster/etc/cluster.toml"
-        sources = {
-            path: path.read_text() for path in (settings, tree / "etc/clustertab", tree / "etc/openssi/services")
-        }
+        paths = [tree / name for name in ("cluster/etc/cluster.toml", "etc/clustertab", "etc/openssi/services")]
+        sources = {path: path.read_text() for path in paths}
         for package in built_repo.glob("pool/**/openssi*.deb"):
             session.copy_in(package, f"/debs/{package.name}")
-        debs = PackageChroot(session).debs
-
-        settings.write_text(sources[settings] + 'kernel-arguments = "dyndbg=a;b"\n')
-        code, output = machine.apt("install", *debs)
-        assert code != 0 and "kernel-arguments has a ';': remove it" in output, output
-        settings.write_text(sources[settings])
-        code, output = machine.apt("install", *debs)
+        code, output = machine.apt("install", *PackageChroot(session).debs)
         assert code == 0 and "Traceback" not in output, output
 
         session.run(["/usr/lib/openssi/refresh"])  # no systemd starts it here

@@ -11,10 +11,8 @@ from support.commands import run_command
 from support.named_releases import RECORDS, read_named_releases
 from support.recorded_clusters import make_machine, restore_cluster
 
-from openssi.cluster import journal, nodes
+from openssi.cluster import configuration, journal, nodes
 from openssi.cluster.node_requests import NodeRequest
-
-pytestmark = pytest.mark.parametrize("release", read_named_releases())
 
 RANDOM = r"cluster/etc/serf-key|cluster/node\d/etc/machine-id"
 SOURCES = rf"{RANDOM}|etc/(clustertab|clustername|fstab|openssi/.*)|cluster/etc/(.*\.toml|pernode)|cluster/node\d/.*"
@@ -35,6 +33,7 @@ def read_meaning(root: Path) -> dict[str, tuple[str, int, bytes]]:
     }
 
 
+@pytest.mark.parametrize("release", read_named_releases())
 def test_after_a_refresh_it_has_lost_nothing_and_is_the_cluster_that_this_release_makes(
     release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -50,6 +49,7 @@ def test_after_a_refresh_it_has_lost_nothing_and_is_the_cluster_that_this_releas
     assert read_meaning(old) == read_meaning(new)
 
 
+@pytest.mark.parametrize("release", read_named_releases())
 def test_it_takes_a_node_and_is_undone(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     before = make_machine(tmp_path)
     restore_cluster(RECORDS / f"{release}.json", tmp_path)
@@ -61,3 +61,12 @@ def test_it_takes_a_node_and_is_undone(release: str, tmp_path: Path, monkeypatch
     after = machine_tree.picture(tmp_path)
     assert {name: after.get(name) for name in before} == before
     assert after.keys() - before.keys() <= {"etc/openssi", "etc/openssi/services"}
+
+
+def test_a_semicolon_that_the_first_release_took_for_a_kernel_argument_is_read(tmp_path: Path) -> None:
+    make_machine(tmp_path)
+    restore_cluster(RECORDS / "d9b02a3.json", tmp_path)
+    path = tmp_path / configuration.SETTINGS
+    path.write_text(path.read_text().replace("console=", "dyndbg=a;b console="))
+    clusters.recover_cluster(tmp_path)
+    assert " dyndbg=a;b " in (tmp_path / "tftpboot/pxelinux.cfg/01-52-54-00-00-00-02").read_text()

@@ -64,7 +64,8 @@ class ClusterSettings:
             parse_ipv4(self.cvip)
         if self.interface:
             parse_interface(self.interface)
-        check_kernel_arguments(self.kernel_arguments)
+        # The first release took a semicolon, which only GRUB misreads; without these settings no root is served.
+        check_kernel_arguments(self.kernel_arguments.replace(";", ""))
         if self.mtu is not None and self.mtu not in _MTUS:
             raise ValueError(f"mtu {self.mtu}: expected {_MTUS[0]} to {_MTUS[-1]} bytes")
 
