@@ -24,12 +24,18 @@ Sections = dict[str, dict[str, str]]  # descriptions by name, by the title of a 
 _COUNTS = {0: "switch", None: "value", 1: "value", "?": "value?", "*": "values?", "+": "values", "...": "values?"}
 
 
-def list_tasks(tree: Path) -> Sections:
-    """Return a section for each task of ``tree``/tasks.py."""
-    with mock.patch("sys.path", [*sys.path]), mock.patch("sys.argv", ["inv"]):
+def load_tasks(tree: Path) -> dict[str, Any]:
+    """Return the tasks of ``tree``/tasks.py by name."""
+    with mock.patch("sys.path", [*sys.path]):
         names = runpy.run_path(str(tree / "tasks.py"))
-        tasks = names.get("namespace") or Collection(*(task for task in names.values() if isinstance(task, Task)))
-        return {f"task {name}": dict(_describe_task(tasks[name])) for name in tasks.task_names}
+    tasks = names.get("namespace") or Collection(*(task for task in names.values() if isinstance(task, Task)))
+    return {name: tasks[name] for name in tasks.task_names}
+
+
+def list_tasks(tree: Path) -> Sections:
+    """Return a section for each task of ``tree``."""
+    with mock.patch("sys.argv", ["inv"]):  # the tasks of d9b02a3 read it
+        return {f"task {name}": dict(_describe_task(task)) for name, task in load_tasks(tree).items()}
 
 
 def _describe_task(task: Any) -> Iterator[tuple[str, str]]:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.offered_commands import Sections
+from support.offered_commands import Sections, load_tasks
 
 # Records that are printed field by field, which the source does not show at that place.
 RECORDS = {
@@ -132,7 +132,8 @@ def list_json_keys(tree: Path, reporters: list[str]) -> Sections:
 
 def _find_start(source: _Source, tree: Path, kind: str, name: str) -> _Function:
     if kind == "task":
-        return next(one for one in source.functions[name.replace("-", "_")] if one.module.parent.name == "tasks")
-    stub = next(tree.glob(f"*bin/{name}")).read_text()
-    main = pkgutil.resolve_name(re.findall(r"from (\S+) import main", stub)[0] + ":main")
-    return next(one for one in source.functions["main"] if one.module.samefile(inspect.getfile(main)))
+        body = inspect.unwrap(load_tasks(tree)[name].body)
+    else:
+        stub = next(tree.glob(f"*bin/{name}")).read_text()
+        body = pkgutil.resolve_name(re.findall(r"from (\S+) import main", stub)[0] + ":main")
+    return next(one for one in source.functions[body.__name__] if one.module.samefile(inspect.getfile(body)))
