@@ -109,7 +109,7 @@ def test_its_clients_follow_each_task_with_nothing_done_by_hand(old: EarlierSite
         assert publish() == "5.0"
         old.inv("rollback 4")
         assert publish() == "4.0"
-    assert [snapshot.packages for snapshot in snapshots.read_snapshots(old.repo)[-3:]] == [5, 5, 4]
+    assert [snapshot.packages for snapshot in snapshots.read_snapshots(old.repo)[-3:]] == [6, 6, 5]
     assert "its pages" not in old.inv(f"verify-repo --quick {old.www}")
 
 
@@ -125,7 +125,7 @@ def test_ci_releases_on_top_of_what_it_pulls(old: EarlierSite) -> None:
     old.inv("verify-repo --quick")
     assert "left alone" not in old.inv("publish --to site")
     shutil.rmtree(old.repo)
-    assert "snapshot 6 with 4 packages" in old.inv("pull --from site")
+    assert "snapshot 6 with 5 packages" in old.inv("pull --from site")
     old.inv("rollback")
     assert snapshots.read_snapshot(old.repo, 7).note.startswith("back to 5")
     old.inv("publish --to site")
@@ -201,7 +201,7 @@ def test_unsigned_records_of_format_1_are_believed_only_as_far_as_releases_agree
     edit_json(site.www / "snapshots/5/snapshot.json", lambda record: record.update(packages=99))
     site.inv("pull --from site")
     site.inv("build-repo", version="5.0")
-    assert snapshots.read_snapshot(site.repo, 6).packages == 4
+    assert snapshots.read_snapshot(site.repo, 6).packages == 5  # with a keyring package
 
 
 def test_a_snapshot_of_format_1_cannot_pass_for_a_later_one(made_by: Callable[[str], EarlierSite]) -> None:
