@@ -50,6 +50,11 @@ for path; do
 done
 exit ${status:-0}
 """
+# Prints "SHA256  ./PATH" for each link and each file of its words; one sha256sum reads all files.
+_DIGESTS = r"""
+for f; do if test -L "$f"; then d=$(readlink -n -- "$f" | sha256sum); printf '%s  ./%s\0' "${d%% *}" "$f"; fi; done
+for f; do if test -f "$f" && ! test -L "$f"; then printf './%s\0' "$f"; fi; done | xargs -0 -r sha256sum --zero
+"""
 # Takes threes of words: a path, its new group or "-", its new mode; prints the paths that it cannot change. It changes the file that
 # it has opened, and only if the kernel names that by the same path: no link leads elsewhere.
 _CHANGE_MODES = """
@@ -379,11 +384,8 @@ class SshTarget:
         if not items:
             return {}
         names = _join_names(item.path for item in items)
-        script = (
-            'xargs -0 -r sh -c \'for f; do if test -L "$f"; then d=$(readlink -n -- "$f" | sha256sum); '
-            'elif test -f "$f"; then d=$(sha256sum <"$f"); else continue; fi; printf "%s %s\\0" "${d%% *}" "$f"; done\' sh'
-        )
-        rows = (row.split(" ", 1) for row in os.fsdecode(self._shell(script, input=names)).split("\0") if row)
+        script = f"xargs -0 -r sh -c {shlex.quote(_DIGESTS)} sh"
+        rows = (row.split("  ./", 1) for row in os.fsdecode(self._shell(script, input=names)).split("\0") if row)
         return {path: digest for digest, path in rows}
 
     def fetch(self, sizes: Mapping[str, int], destination: Path, advance: Advance) -> None:
