@@ -15,7 +15,7 @@ from weasyprint import HTML
 
 COLUMNS = 74  # of a block in a list in a list, with page and font of style.css
 LONGEST_INLINE = 40  # characters of code in a sentence that stay in one line
-LONGEST_IN_TABLE = 16  # longer code may break anywhere there: else a table gets wider than the page
+LONGEST_IN_TABLE = 28  # characters of a word; a longer one may break there: else a table gets wider than the page
 WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|\S)+""")  # of a shell
 
 
@@ -41,14 +41,17 @@ def fit_block(block: Element) -> None:
     SubElement(block, "span", style=f"display: block; white-space: pre; font-size: {scale:.3f}em").text = text
 
 
-def keep_words(code: Element) -> None:
-    """Let a <code> in a sentence break only at its blanks, a short one not at all."""
+def keep_words(code: Element, *, in_table: bool) -> None:
+    """Let a <code> break only at its blanks, a short one in a sentence not at all."""
     text = code.text or ""
     code.text = None
-    for word in [text] if len(text) <= LONGEST_INLINE else text.split(" "):
+    for word in [text] if len(text) <= LONGEST_INLINE and not in_table else text.split(" "):
         if len(code):
             code[-1].tail = " "
-        SubElement(code, "span", style="white-space: nowrap").text = word
+        style = "white-space: nowrap"
+        if in_table:  # WeasyPrint takes a row of such spans for one word when it sizes a column
+            style = f"{style}; display: inline-block" if len(word) <= LONGEST_IN_TABLE else ""
+        SubElement(code, "span", style=style).text = word
 
 
 base_url, directory, *documents = sys.argv[1:]
@@ -59,8 +62,7 @@ for document in documents:
         fit_block(pre)
     in_tables = set(html.etree_element.iterfind(".//table//code"))
     for inline in list(html.etree_element.iter("code")):
-        if inline not in in_tables or len(inline.text or "") <= LONGEST_IN_TABLE:
-            keep_words(inline)
+        keep_words(inline, in_table=inline in in_tables)
     html.write_pdf(Path(directory, Path(document).with_suffix(".pdf").name))
 # Pango may still read the fonts in a thread of its own. Python would unload the library under it on the way out,
 # and now and then that ends with a segmentation fault.
