@@ -179,7 +179,7 @@ def _list_reminders(repo: Path, number: int) -> list[str]:
         if "Enabled: no" in (repo / web_page.SOURCES).read_text().splitlines():
             lines.append(
                 f"warning: the published {web_page.SOURCES} is disabled, for it lacks the repository's address: "
-                "set uri in [repository] of openssi.toml, then inv build-repo and inv publish"
+                "set uri in [repository] of openssi.toml, then inv renew and inv publish"
             )
     if valid_until := read_snapshot(repo, number).valid_until:
         day = time.strftime("%F %H:%M UTC", time.gmtime(valid_until))

@@ -14,6 +14,12 @@ from openssi_build.repository.freshness import Allowed
 from openssi_build.settings import Settings
 
 
+@pytest.fixture(autouse=True)
+def unsigned(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These repositories have no signature that a client could check."""
+    monkeypatch.setattr("openssi_build.publish.terminal.check_target_clients", lambda *_: None)
+
+
 def publish(base: Path, capsys: pytest.CaptureFixture[str], **settings: object) -> list[str]:
     site = SmallRepository(base / "out", **settings)
     replace(site.writer, pages=True).publish([site.deb("one")])
@@ -25,7 +31,7 @@ def publish(base: Path, capsys: pytest.CaptureFixture[str], **settings: object) 
 def test_the_day_of_expiry_and_a_disabled_source_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     disabled, expiry = publish(tmp_path, capsys)
     assert disabled.startswith("warning: the published openssi.sources is disabled")
-    assert "set uri in [repository] of openssi.toml" in disabled
+    assert "set uri in [repository] of openssi.toml, then inv renew" in disabled
     assert expiry.startswith("its Release expires on 2026-10-21 14:13 UTC: before that, inv renew signs it again")
 
 
