@@ -224,16 +224,16 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
         publish("6.6")
         run_lines([*steps["step-package"], *steps["step-package-back"]])
         keep("2.0")
-        version = "3.0"
         # The thief has left nothing.
         (tree / "out/keys/gnupg").rename(tree / "out/stolen")
         shutil.rmtree(tree / "out/repo")
         run_lines(steps["step-key"])
+        publish("3.0")
         run_lines(["./inv verify-repo --quick"])
         # Another checkout takes over what the standby key has signed, and nothing that the thief could have.
         shutil.rmtree(tree / "out/repo")
         run_lines(["./inv pull --from site"])
-        assert len(snapshot_numbers(tree / "out/repo")) == 1
+        assert len(snapshot_numbers(tree / "out/repo")) == 2
         for path in site.iterdir():
             shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
         run_lines(steps["step-server"])
