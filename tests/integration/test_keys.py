@@ -272,6 +272,16 @@ def test_a_lost_standby_key_is_replaced(tree: Path) -> None:
     assert Path(revoked).stem in lost.name
 
 
+def test_a_key_that_the_first_release_carried_after_a_rotation_gives_way_to_a_standby_key(tree: Path) -> None:
+    make_key(tree)
+    with gpg.GpgHome() as home:
+        (tree / "old.gpg").write_bytes(home.export([home.generate("Old <old@example.org>", expires="0")]))
+    edit_settings(tree, "signing", {"carry": ["old.gpg"]})
+    change_keys(tree, "standby")
+    assert read(tree).settings.signing.retired == ("old.gpg",)
+    assert "signs from now on" in change_keys(tree, "revoke")
+
+
 def test_the_keyring_package_has_the_revoked_keys_with_their_revocations(tree: Path) -> None:
     make_key(tree)
     change_keys(tree, "standby")

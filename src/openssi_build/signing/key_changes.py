@@ -172,16 +172,22 @@ def _write_variable(project: Project, keys: Sequence[str], new_key: bytes = b"")
 
 
 def plan_standby_key(project: Project, request: KeyRequest) -> KeyChange:
-    """Plan a standby key in place of the present one, which is revoked."""
-    revocations = _read_revocations(project, list(_find_standby_keys(project)))
+    """Plan a standby key in place of the present one, which is revoked.
+
+    A carried key without a revocation certificate is retired instead: the first release carried those that a rotation had replaced.
+    """
+    carried = _find_standby_keys(project)
+    replaced = [key for key in carried if not (project.root / signers.PUBLIC_KEYS / f"{key}.rev").exists()]
+    revocations = _read_revocations(project, [key for key in carried if key not in replaced])
 
     def apply() -> str:
         revoked = _write_revocations(project, revocations)
         carry = [new_keys.make_standby_key(project, request)]
-        edit_settings(project.root, "signing", {"carry": carry, "revoked": revoked})
+        retired = [*project.settings.signing.retired, *dict.fromkeys(carried[key] for key in replaced)]
+        edit_settings(project.root, "signing", {"carry": carry, "revoked": revoked, "retired": retired})
         return _PUBLISH
 
-    return KeyChange(dict.fromkeys(revocations, "revoked"), (STANDBY,), apply)
+    return KeyChange(dict.fromkeys(revocations, "revoked") | dict.fromkeys(replaced, "retired"), (STANDBY,), apply)
 
 
 def plan_revocation(project: Project, request: KeyRequest) -> KeyChange:
