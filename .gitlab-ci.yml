@@ -28,6 +28,7 @@ stages: [test, pull, build, sign, publish]
 
 variables:
   DEBIAN_FRONTEND: noninteractive
+  GIT_DEPTH: "0" # tests run the code of earlier releases
   XDG_CACHE_HOME: $CI_PROJECT_DIR/out/cache
   # Variables of an environment reach every command of a job; apt-get and pip need none of them.
   WITHOUT_SECRETS: >-
