@@ -365,16 +365,16 @@ def check_next_keys(project: Project, signing: Sequence[str], *, is_urgent: bool
     With ``is_urgent`` a target whose state ``out/repo`` lacks is left to the check of the next publish.
     """
     numbers = snapshots.snapshot_numbers(project.repo)
-    known = {str(project.repo): numbers[-1]} if numbers else {}
+    numbers_by_place = {str(project.repo): numbers[-1]} if numbers else {}
     targets = {table.name for table in project.settings.publish}
     for state in (state for name, state in read_published_states(project.root).items() if name in targets):
         if numbers and numbers[-1] >= state.snapshot:
-            known[state.name] = min(number for number in numbers if number >= state.snapshot)
+            numbers_by_place[state.name] = min(number for number in numbers if number >= state.snapshot)
         elif not is_urgent:
             raise Error(f"{project.repo}: lacks what clients have: {state}", hint=f"inv pull {state.name}")
     suites = {suite.codename for suite in project.settings.repository.suites}
     hint = f"first inv renew, inv publish, and commit {FILE}; then let clients upgrade"
-    for where, number in known.items():
+    for where, number in numbers_by_place.items():
         for clients in read_installed_clients(project.repo, snapshots.read_snapshot(project.repo, number), where):
             if clients.suite.codename in suites:
                 clients.require_key(signing, hint)

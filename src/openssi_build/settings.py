@@ -33,6 +33,10 @@ _FINGERPRINT = (
 _VARIABLE = r"[A-Za-z_][A-Za-z0-9_]*", "the name of an environment variable"
 
 
+class NoTargetError(Error):
+    """The command line names no target, and openssi.toml has no single one: an error of usage."""
+
+
 def _check(table: object, key: str, form: tuple[str, str]) -> None:
     """Raise ValueError unless each text of ``key`` in ``table`` matches ``form``, and no text is repeated."""
     value = getattr(table, key.replace("-", "_"))
@@ -316,7 +320,7 @@ class Settings:
         if name or len(self.publish) == 1:
             return name or self.publish[0].name
         names = ", ".join(table.name for table in self.publish)
-        raise Error(
+        raise NoTargetError(
             f"openssi.toml: {len(self.publish) or 'no'} [[publish]] tables: expected a target",
             hint=f"name one of them: {names}" if names else f"add a table, or give an address: {ADDRESSES}",
         )

@@ -316,7 +316,7 @@ def test_an_index_that_only_the_release_knows_is_not_signed(
     monkeypatch.setattr(indexes, "write_indexes", list_another)
     monkeypatch.setattr(web_page, "render_pages", lambda *_: ())  # it refuses such an index
     build_unsigned(checkout, site)
-    with pytest.raises(Error, match="binary-amd64/Packages: not what its Release lists"):
+    with pytest.raises(Error, match=r"binary-amd64/Packages(.xz: damaged: its hash|: Release lists it, but no)"):
         unsigned.sign_repository(checkout, SETTINGS, print)
 
 

@@ -173,8 +173,8 @@ def test_old_package_lists_are_used_after_a_flag(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.parametrize(
     ("words", "error"),
     [
-        (["publish"], "inv publish: expected --to: name of a [[publish]] table"),
-        (["pull"], "inv pull: expected --from: name of a [[publish]] table"),
+        (["publish"], "openssi.toml: no [[publish]] tables: expected a target (add a table, or give an address"),
+        (["pull"], "openssi.toml: no [[publish]] tables: expected a target"),
         (["serve-netboot"], "inv serve-netboot: expected --interface: the interface"),
         (["publish", "--to"], "--to needed value and was not given one; inv --help TASK"),
         (["build-repo", "--strikt"], "No idea what '--strikt' is; inv --help TASK"),

@@ -18,11 +18,11 @@ def check_target_clients(repo: Path, target: Target) -> None:
     """
     keyring = repo / Path(KEYRING).name
     records = snapshots.read_snapshots(repo)
-    if not records or not keyring.exists():
+    if not records or not keyring.exists() or not keyring.stat().st_size:
         return
     newest, public = records[-1], target.read("InRelease")
-    known = [one for one in records if (repo / one.directory / "InRelease").read_bytes() == public]
-    if known and known[-1].identity == newest.identity:  # the same keys and settings
+    matches = [one for one in records if (repo / one.directory / "InRelease").read_bytes() == public]
+    if matches and matches[-1].identity == newest.identity:  # the same keys and settings
         return
     path = repo / newest.directory / "InRelease"
     signing = open_signed_text(path.read_bytes(), keyring.read_bytes(), str(path), expired=True).signers
@@ -31,5 +31,5 @@ def check_target_clients(repo: Path, target: Target) -> None:
         for prefix, suite in retired.read_suites(repo, newest).items()
         if any(index.startswith(prefix) for index in newest.indexes)  # else it is retired
     }
-    for snapshot, where in (*((one, target.name) for one in known), (newest, str(repo))):
+    for snapshot, where in (*((one, target.name) for one in matches), (newest, str(repo))):
         check_installed_clients(repo, snapshot, where, signing, suites)

@@ -83,10 +83,10 @@ def _read_keyring_package(repo: Path, top: Path, suite: SuiteSettings) -> dict[s
 
 
 def check_installed_clients(
-    repo: Path, known: Snapshot, where: str, signing: Collection[str], suites: Mapping[str, SuiteSettings]
+    repo: Path, snapshot: Snapshot, where: str, signing: Collection[str], suites: Mapping[str, SuiteSettings]
 ) -> None:
-    """Raise Error unless the clients of the snapshot ``known`` can follow to ``suites``, by codename, signed by the keys ``signing``."""
-    for clients in read_installed_clients(repo, known, where):
+    """Raise Error unless the clients of ``snapshot`` can follow to ``suites``, by codename, signed by the keys ``signing``."""
+    for clients in read_installed_clients(repo, snapshot, where):
         if suite := suites.get(clients.suite.codename):  # else it is retired
             clients.require_key(signing)
             clients.require_pin(suite)

@@ -19,6 +19,7 @@ from invoke.parser.argument import Argument
 from openssi.core import run
 from openssi.core.errors import Error, file_error
 from openssi_build.project import open_project
+from openssi_build.settings import NoTargetError
 from openssi_build.sources import SOURCES, has_sources
 from openssi_build.tasks.task_needs import provide_for_tasks
 
@@ -98,7 +99,7 @@ def errors_as_one_line() -> Iterator[None]:
             yield
     except Error as problem:
         print(f"error: {problem}", file=sys.stderr)
-        sys.exit(1)
+        sys.exit(2 if isinstance(problem, NoTargetError) else 1)
     except OSError as problem:
         if problem.filename is None:
             raise
