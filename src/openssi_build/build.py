@@ -24,7 +24,7 @@ from openssi_build import unsigned
 from openssi_build.boot import initrd_images, netboot_images, qualified_kernels
 from openssi_build.cache import make_temporary_cache
 from openssi_build.console import make_console
-from openssi_build.history import check_published_state, end_trial
+from openssi_build.next_snapshot import check_published_state, end_trial
 from openssi_build.packages import derived, prebuilt, source_package
 from openssi_build.packages.archive_keyring import describe_keyring_package
 from openssi_build.packages.names import list_own_names

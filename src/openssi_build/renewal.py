@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from openssi_build import history
+from openssi_build.next_snapshot import make_repository_writer, open_known_signer
 from openssi_build.project import Project
 from openssi_build.repository.formats.release import format_date
 from openssi_build.repository.freshness import NOTHING, Allowed
@@ -21,12 +21,12 @@ def renew_repository(
     ``without_key`` and ``date`` are as in build.build_repository(). Raises Error unless ``out/repo`` is the newest state.
     """
     date = choose_date(project.settings.repository, date)
-    with history.open_known_signer(project, allowed=allowed, without_key=without_key) as signer:
+    with open_known_signer(project, allowed=allowed, without_key=without_key) as signer:
         if without_key:
             from openssi_build import unsigned  # a third of the time of a renewal
 
             project = unsigned.begin_unsigned(project, signer)
-        snapshot = replace(history.make_repository_writer(project, signer, allowed=allowed), date=date).renew()
+        snapshot = replace(make_repository_writer(project, signer, allowed=allowed), date=date).renew()
         for warning in keys.expiry_warnings(signer.signing_keys(), project.settings.signing.warn_days):
             project.say(f"warning: {warning}")
     if without_key:

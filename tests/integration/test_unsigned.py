@@ -298,12 +298,19 @@ def test_an_index_that_only_clients_read_hides_no_package(
 
 
 @pytest.mark.parametrize("packed", [True, False])
+@pytest.mark.parametrize(
+    ("index", "defect"),
+    [
+        ("binary-amd64/Packages", "(.xz: damaged|: Release lists it, but)"),
+        ("Contents-amd64", ": not what its Release lists"),
+    ],
+)
 def test_an_index_that_only_the_release_knows_is_not_signed(
-    checkout: Path, monkeypatch: pytest.MonkeyPatch, packed: bool
+    checkout: Path, monkeypatch: pytest.MonkeyPatch, packed: bool, index: str, defect: str
 ) -> None:
     site = SmallRepository(checkout / "more")
     site.date, site.settings = int(time.time()), SETTINGS.repository
-    honest, name = indexes.write_indexes, "dists/trixie/main/binary-amd64/Packages"
+    honest, name = indexes.write_indexes, f"dists/trixie/main/{index}"
 
     def list_another(staging: Path, *rest: Any) -> dict[str, ListedFile]:
         """Write the indexes as the writer does, and list a plain one that a web server could offer instead."""
@@ -316,7 +323,7 @@ def test_an_index_that_only_the_release_knows_is_not_signed(
     monkeypatch.setattr(indexes, "write_indexes", list_another)
     monkeypatch.setattr(web_page, "render_pages", lambda *_: ())  # it refuses such an index
     build_unsigned(checkout, site)
-    with pytest.raises(Error, match=r"binary-amd64/Packages(.xz: damaged: its hash|: Release lists it, but no)"):
+    with pytest.raises(Error, match=index + defect):
         unsigned.sign_repository(checkout, SETTINGS, print)
 
 

@@ -40,7 +40,7 @@ def keys(
     from openssi_build.signing.keys import manage_keys
 
     def check_successors(signing: Sequence[str]) -> None:
-        from openssi_build.history import check_next_keys
+        from openssi_build.next_snapshot import check_next_keys
 
         check_next_keys(project, signing, is_urgent=action == "revoke")
 
