@@ -25,6 +25,7 @@ from openssi_build.bench import package_pool
 from openssi_build.build import Build, BuildStep
 from openssi_build.packages import prebuilt
 from openssi_build.project import Project
+from openssi_build.repository.keyring_package import KEYRING_PACKAGE
 from openssi_build.settings import IncludeSettings, RepositorySettings, Settings, SuiteSettings
 from openssi_build.signing.gpg import GpgHome
 from openssi_build.upstream import foreign_repository
@@ -69,7 +70,8 @@ def write_changes(directory: Path, *listed: Path) -> Path:
 
 
 def published(project: Project) -> set[str]:
-    return {path.name for path in project.repo.glob("pool/**/*.*")}
+    """Return the files of the pool, but for our keyring package."""
+    return {path.name for path in project.repo.glob("pool/**/*.*") if not path.match(f"{KEYRING_PACKAGE}_*_all.deb")}
 
 
 def test_a_build_of_another_program_is_published_at_once(project: Project, capsys: pytest.CaptureFixture[str]) -> None:
@@ -78,7 +80,7 @@ def test_a_build_of_another_program_is_published_at_once(project: Project, capsy
     deb = elsewhere.deb("tool", "1.0-1").rename(source.with_name("of_any_name.deb"))
     changes = write_changes(source.parent, source, deb)
     snapshot = history.add_packages(project, [str(changes)])
-    assert (snapshot.number, snapshot.packages, snapshot.sources) == (2, 2, 1)
+    assert (snapshot.number, snapshot.packages, snapshot.sources) == (2, 3, 1)
     assert {"tool_1.0-1.dsc", "tool_1.0-1_amd64.deb", "one_1.0_amd64.deb"} <= published(project)
     assert "snapshot 2 has tool 1.0-1; inv publish brings it to the target" in capsys.readouterr().out
     assert not history.add_packages(project, [str(deb), str(source.parent)]).new
@@ -195,7 +197,9 @@ def test_builds_go_to_the_testing_suite_until_they_are_promoted(
 
     def packages(suite: str, component: str = "main") -> list[str]:
         index = project.repo / f"dists/{suite}/{component}/binary-amd64/Packages.xz"
-        return re.findall(r"^Package: (.*)$", lzma.decompress(index.read_bytes()).decode(), re.MULTILINE)
+        return re.findall(
+            rf"^Package: (?!{KEYRING_PACKAGE})(.*)$", lzma.decompress(index.read_bytes()).decode(), re.MULTILINE
+        )
 
     assert (packages("trixie"), packages("trixie-testing")) == (["one"], ["one", "tool"])
     assert packages("trixie-testing", "extra") == ["tool-new"]
@@ -213,7 +217,7 @@ def test_builds_go_to_the_testing_suite_until_they_are_promoted(
     keyring = (project.repo / "openssi-archive-keyring.gpg").read_bytes()
     assert verifier.check_without_apt(published_tree.DirectoryTree(project.repo), keyring, project).faults == []
     output = capsys.readouterr().out
-    assert "dists/trixie-testing/: 4 packages" in output
+    assert "dists/trixie-testing/: 5 packages" in output
     assert "every file of the repository follows from its signed Releases" in output
     with pytest.raises(Error, match=r"trixie-old: not a suite of the repository \(there are: trixie, trixie-testing; "):
         history.add_packages(project, [str(tool)], suite="trixie-old")
@@ -281,7 +285,7 @@ def test_a_package_that_was_built_elsewhere_has_the_name_of_one_of_ours_only_if_
     assert published(project) == {"one_1.0_amd64.deb"}
     listed = replace(include, repository=RepositorySettings(packages=("one", name)))
     build.build_repository(replace(project, settings=listed))
-    assert f"{name}_99_amd64.deb" in published(project)
+    assert (f"{name}_99_amd64.deb" in published(project)) == (name != KEYRING_PACKAGE), "clients get no other keyring"
 
 
 def test_a_link_is_never_followed_out_of_what_was_given(project: Project) -> None:
@@ -408,7 +412,7 @@ def test_the_repository_of_another_tool_is_taken_over_and_its_client_goes_on(pro
     with serve_directory(base / "public") as uri:
         before = download(uri, "stable", base / "keyring.gpg")
         snapshot = history.add_packages(project, [], sources=str(sources))
-    assert (snapshot.packages, snapshot.sources) == (501, 1)
+    assert (snapshot.packages, snapshot.sources) == (502, 1)
     paths = {str(path.relative_to(base / "public")) for path in (base / "public/pool").rglob("*.deb")}
     assert paths <= {str(path.relative_to(project.repo)) for path in (project.repo / "pool").rglob("*.deb")}
     with serve_directory(project.repo) as uri:

@@ -35,9 +35,8 @@ def site(tmp_path: Path, root: Path) -> SignedRepository:
         (tmp_path / name).symlink_to(root / name)
     with signers.open_signer(Settings().signing, tmp_path) as signer:
         site = SignedRepository(tmp_path / "out", signer)
-        site.add("one", "1.0")
-        site.add("one", "2.0")
-        site.add("two", "1.0")
+    for name, version in (("one", "1.0"), ("one", "2.0"), ("two", "1.0")):
+        history.add_packages(project(site), [str(site.deb(name, version))])
     return site
 
 
@@ -54,9 +53,11 @@ def shown(repo: Path) -> str:
 
 
 def names(repo: Path) -> set[str]:
-    """Return what the public index offers, as Debian's apt-ftparchive would list it."""
+    """Return what the public index offers, as Debian's apt-ftparchive would list it, beside the keyring package."""
     text = run.output(["xz", "--decompress", "--stdout", repo / "dists/trixie/main/binary-amd64/Packages.xz"]).decode()
-    return {line.rpartition("/")[2] for line in text.splitlines() if line.startswith("Filename: ")}
+    offered = {line.rpartition("/")[2] for line in text.splitlines() if line.startswith("Filename: ")}
+    (keyring,) = (name for name in offered if name.startswith("openssi-archive-keyring_"))
+    return offered - {keyring}
 
 
 def test_the_table_says_what_came_with_each_snapshot(
@@ -65,12 +66,12 @@ def test_the_table_says_what_came_with_each_snapshot(
     heading, *rows = shown(site.repo).splitlines()
     assert heading.split() == ["snapshot", "date", "packages", "changes"]
     assert [row.split()[0] for row in rows] == ["1", "2", "3"]
-    assert rows[0].rstrip().endswith("first publish; +one 1.0")
-    assert rows[1].rstrip().endswith("2 + 0 sources  +one 2.0")
-    assert rows[2].rstrip().endswith("3 + 0 sources  +two 1.0")
+    assert "first publish; +one 1.0, +openssi-archive-keyring " in rows[0]
+    assert rows[1].rstrip().endswith("3 + 0 sources  +one 2.0")
+    assert rows[2].rstrip().endswith("4 + 0 sources  +two 1.0")
     history.print_snapshots(site.repo, as_json=True)
     newest = json.loads(capsys.readouterr().out)[-1]
-    assert (newest["number"], newest["packages"], newest["added"]) == (3, 3, [{"package": "two", "version": "1.0"}])
+    assert (newest["number"], newest["packages"], newest["added"]) == (3, 4, [{"package": "two", "version": "1.0"}])
 
 
 def test_rollback_publishes_the_older_packages_signed_and_newer(site: SignedRepository, tmp_path: Path) -> None:
@@ -123,7 +124,7 @@ def test_it_goes_back_over_a_package_that_was_renamed(site: SignedRepository) ->
     ours = project(site)
     history.roll_back(ours, 1)
     renamed = replace(ours, settings=Settings(repository=RepositorySettings(packages=("one",))))
-    assert history.roll_back(renamed, 3).packages == 3
+    assert history.roll_back(renamed, 3).packages == 4
 
 
 def test_it_goes_back_further_than_to_what_was_withdrawn(site: SignedRepository) -> None:
