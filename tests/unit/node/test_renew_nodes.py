@@ -32,7 +32,7 @@ def test_an_upgrade_on_the_init_node_reaches_the_others_and_never_fails(
     tmp_path: Path, role: str, answers: str, calls: str, report: bytes
 ) -> None:
     programs = {
-        "onall": f'[ "$*" = "--others --timeout 60 sh -c $6" ] && "$4" "$5" "$6" && {answers}',
+        "onall": f'[ "$*" = "--others --timeout 300 sh -c $6" ] && "$4" "$5" "$6" && {answers}',
         "systemd-tmpfiles": f'echo "$*" >>{tmp_path}/calls',
         "systemctl": f'echo "$*" >>{tmp_path}/calls',
     }
