@@ -30,7 +30,7 @@ def read_toml(path: Path, schema: type[T]) -> T:
     and key if a key is unknown, missing or ill-typed, or if a ``__post_init__`` raises ValueError.
     """
     try:
-        text = path.read_bytes().decode()
+        text = path.read_bytes().decode().removeprefix("\ufeff")  # as editors of Windows save it
     except FileNotFoundError:
         raise Error(f"{path}: no such file", hint="expected a TOML file") from None
     except OSError as problem:
