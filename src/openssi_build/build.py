@@ -342,7 +342,9 @@ def _use_lines(project: Project) -> list[str]:
     """Return how to use out/repo."""
     lines = [
         f"address     {project.settings.repository.uri or 'none yet: set repository uri in openssi.toml'}",
-        "serve it    python3 -m http.server --directory out/repo 8000",
+        "next        inv publish"
+        if project.settings.publish
+        else "serve it    python3 -m http.server --directory out/repo 8000",
         f"client      {'' if project.sources == project.root else f'{project.sources}/'}README.md, 'On a client'",
     ]
     if signers.signs_with_development_key(project.settings.signing):

@@ -20,7 +20,6 @@ from openssi_build.sources import SOURCES
 
 _TASKS = '''"""The tasks of this site: invoke --list shows them, namespace.add_task() adds one of your own."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
 from openssi_build.tasks.collection import collect_tasks

@@ -126,7 +126,7 @@ def _read_client_keys(repo: Path, snapshot: Snapshot, prefix: str) -> set[str]:
 
 def unpublished_error(repo: Path) -> Error:
     """Return the Error for a ``repo`` without a snapshot."""
-    return Error(f"{repo}: nothing is published here", hint="inv build-repo")
+    return Error(f"{repo}: nothing is published here", hint="inv pull, inv build-repo or inv add")
 
 
 def make_repository_writer(

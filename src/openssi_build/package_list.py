@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from openssi.core.errors import Error
+from openssi_build.next_snapshot import unpublished_error
 from openssi_build.project import Project
 from openssi_build.repository import snapshots
 from openssi_build.repository.formats import own_stanzas
@@ -35,7 +36,7 @@ def print_packages(project: Project, words: Sequence[str] = (), *, suite: str = 
     suites = [repository.find_suite(suite)] if suite else repository.suites
     newest = snapshots.read_newest_snapshot(project.repo)
     if newest is None:
-        raise Error(f"{project.repo}: nothing is published here", hint="inv pull, inv build-repo or inv add")
+        raise unpublished_error(project.repo)
     rows = [row for one in suites for row in _list_rows(project, newest, one) if _matches(row, words)]
     rows.sort(key=lambda row: row.package)
     if as_json:

@@ -14,11 +14,16 @@ from openssi_build.signing import keys
 
 
 def renew_repository(
-    project: Project, *, allowed: Allowed = NOTHING, without_key: bool = False, date: int | None = None
+    project: Project,
+    *,
+    allowed: Allowed = NOTHING,
+    without_key: bool = False,
+    date: int | None = None,
+    info_change: bool = False,
 ) -> Snapshot:
     """Make a snapshot with the packages of the newest one, a new date, and the present keys and settings; print the next step.
 
-    ``without_key`` and ``date`` are as in build.build_repository(). Raises Error unless ``out/repo`` is the newest state.
+    ``without_key``, ``date`` and ``info_change`` are as in build.build_repository(). Raises Error unless ``out/repo`` is the newest state.
     """
     date = choose_date(project.settings.repository, date)
     with open_known_signer(project, allowed=allowed, without_key=without_key) as signer:
@@ -26,7 +31,9 @@ def renew_repository(
             from openssi_build import unsigned  # a third of the time of a renewal
 
             project = unsigned.begin_unsigned(project, signer)
-        snapshot = replace(make_repository_writer(project, signer, allowed=allowed), date=date).renew()
+        snapshot = replace(
+            make_repository_writer(project, signer, allowed=allowed), date=date, info_change=info_change
+        ).renew()
         for warning in keys.expiry_warnings(signer.signing_keys(), project.settings.signing.warn_days):
             project.say(f"warning: {warning}")
     if without_key:

@@ -97,7 +97,10 @@ def test_a_standby_key_that_clients_lack_does_not_take_over(published: PlayedSit
 def test_keys_never_go_back_and_are_never_withdrawn(clients: list[TimedClient], published: PlayedSite) -> None:
     for client in clients:
         client.subscribe(published, "trixie-testing")
-    published.inv("build-repo", "publish", "keys revoke", "renew")
+    published.inv("build-repo", "publish", "keys revoke")
+    with pytest.raises(RefusedError, match=r"made before the key \w+ was revoked \(inv renew, then publish\)"):
+        published.inv("publish")
+    published.inv("renew")
     (_, version), _ = list_rows(published, "keyring")
     with pytest.raises(RefusedError, match=r"\+k1: clients need it"):
         published.inv(f"withdraw {KEYRING_PACKAGE}={version} --why test")

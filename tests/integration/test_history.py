@@ -166,7 +166,7 @@ def test_an_unknown_snapshot_is_refused_with_those_that_are_there(site: SignedRe
 
 def test_where_nothing_is_published_the_remedy_is_named(tmp_path: Path) -> None:
     for ask in (shown, history.find_previous_snapshot):
-        with pytest.raises(Error, match=r"nothing is published here \(inv build-repo\)"):
+        with pytest.raises(Error, match=r"nothing is published here \(inv pull, inv build-repo or inv add\)"):
             ask(tmp_path)
 
 

@@ -189,7 +189,7 @@ def test_the_standby_key_signs_once_the_others_are_revoked(tree: Path) -> None:
     assert secret.stat().st_mode & 0o777 == 0o600
     moved = secret.rename(tree / "stick")
     before = (tree / "openssi.toml").read_bytes()
-    with pytest.raises(Error, match=rf"{secret}: the standby key is not there \(copy it back from where you keep it\)"):
+    with pytest.raises(Error, match=rf"{secret}: the standby key is not there \(copy it back from where you keep it; "):
         change_keys(tree, "revoke")
     assert (tree / "openssi.toml").read_bytes() == before
     moved.rename(secret)

@@ -69,6 +69,11 @@ def test_clients_follow_whoever_types_the_pages_from_top_to_bottom(
                 continue
             if name == "step-server":
                 shutil.rmtree(empty.www)
+            if name == "step-no-key":
+                empty.inv("keys export --output packaging/keys/signing.asc")  # step 3 of the section before
+                shutil.rmtree(empty.root / "out")
+                assert "no secret key here" in empty.inv("keys --json")
+                public = b""
             empty.inv(*(shlex.join(shlex.split(line, comments=True)[1:]) for line in lines))
             if name == "step-public-keys":
                 empty.edit("# keyring = ", "keyring = ")
@@ -76,6 +81,7 @@ def test_clients_follow_whoever_types_the_pages_from_top_to_bottom(
                 client.follow(empty) if public else client.subscribe(empty)
             if name == "step-rollback":
                 assert clients[0].policy(BUILT).candidate == "1.0"
+    empty.inv("keys export --output packaging/keys/signing.asc")
     empty.inv("pull", "verify-repo --quick", root=empty.clone())
 
 
@@ -91,6 +97,19 @@ def test_five_commands_publish_two_suites_with_a_package_of_others_and_no_build(
         client.subscribe(empty, suite)
         client.follow(empty, "install", "tool")
         assert client.installed("tool") == "1.0"
+
+
+def test_a_site_that_never_builds_changes_its_origin_in_a_file_that_windows_has_saved(empty: PlayedSite) -> None:
+    empty.inv("init --to www --packages tool")
+    settings = empty.root / "openssi.toml"
+    settings.write_text(settings.read_text(), encoding="utf-8-sig", newline="\r\n")
+    empty.inv("keys make", f"add {empty.packages.deb('tool')}", "publish")
+    empty.edit('origin = "OpenSSI"', 'origin = "Ours"')
+    with pytest.raises(RefusedError, match=r"all the same: inv (renew --allow-releaseinfo-change)\)") as refusal:
+        empty.inv("renew")
+    assert "warning" not in empty.inv(str(refusal.value).partition("same: inv ")[2].partition(")")[0], "pull")
+    empty.inv("publish")
+    assert "Origin: Ours\n" in (empty.root / "www/InRelease").read_text()
 
 
 def test_the_list_shows_and_searches(empty: PlayedSite) -> None:

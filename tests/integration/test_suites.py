@@ -141,7 +141,7 @@ def test_promotion_takes_the_same_files_of_a_whole_source_and_no_others(tmp_path
     assert not promote(site, "tool")[0].new, "it is there"
     assert promote(site, "other", dry_run=True)[1] == ["nothing would change"]
     for name, fault in (
-        ("nothing", r"nothing: not in trixie-testing \(no package has that name\)"),
+        ("nothing", r"nothing: not in trixie-testing \(inv list shows the packages of each suite\)"),
         ("tool=3", r"tool=3: not in trixie-testing \(there are: tool=2\.0\)"),
     ):
         with pytest.raises(Error, match=fault):

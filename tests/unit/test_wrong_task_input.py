@@ -84,7 +84,10 @@ def error_of(words: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int,
             "add {top}/list",
             "{top}/list: no packages in it (expected a .deb, a .dsc, a .changes or a directory of them)",
         ),
-        ("withdraw tool --why secret", "{top}/out/repo: nothing is published here (inv build-repo)"),
+        (
+            "withdraw tool --why secret",
+            "{top}/out/repo: nothing is published here (inv pull, inv build-repo or inv add)",
+        ),
         (
             "promote --from testing --to stable",
             "inv promote: expected names of packages (inv promote '*' promotes all)",

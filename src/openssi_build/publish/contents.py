@@ -25,7 +25,6 @@ from openssi_build.publish.publisher import PublishProgress, name_some, read_dro
 from openssi_build.publish.signed_snapshots import (
     SignedSnapshot,
     begins_history,
-    is_unknown_key,
     open_snapshot,
     open_trees,
 )
@@ -36,7 +35,7 @@ from openssi_build.repository.image_versions import CURRENT, SUMS
 from openssi_build.repository.index.store import COMPRESSIONS
 from openssi_build.repository.snapshot_records import Snapshot
 from openssi_build.settings import DAY_S
-from openssi_build.signing.signed_text import RevokedKeyError, SignedText, open_signed_text
+from openssi_build.signing.signed_text import RevokedKeyError, SignedText, UnknownKeyError, open_signed_text
 
 # The Release of a tree in a snapshot, with the snapshot's number and the tree's prefix.
 _TREE = re.compile(rf"{snapshot_records.DIRECTORY}/({snapshot_records.NUMBER.pattern})/(dists/[^/]+/|)InRelease")
@@ -269,9 +268,12 @@ class PublishedContents:
         signature, where = self._read_signature(path), f"{self.target.name}: {path}"
         try:
             return open_signed_text(signature, keyring, where, expired=old)
-        except Error:
+        except Error as problem:
             if not old:  # only the old keyring knows revoked keys
                 _refuse_revoked(signature, self.old_keyring, where)
+            if isinstance(problem, UnknownKeyError):
+                hint = "if the keys were changed elsewhere, get the newest openssi.toml and packaging/keys"
+                raise UnknownKeyError(problem.message, hint=hint) from None
             raise
 
     def _read_record(self, number: int, keyring: bytes) -> Snapshot:
@@ -487,7 +489,7 @@ class PublishedContents:
             except RevokedKeyError:
                 continue
             except Error as problem:
-                if path.startswith(current) or not is_unknown_key(problem):
+                if path.startswith(current) or not isinstance(problem, UnknownKeyError):
                     raise
 
 

@@ -18,7 +18,7 @@ from openssi_build.repository.formats.release import ListedFile
 from openssi_build.repository.image_versions import ListedImages
 from openssi_build.repository.index.tables import STANZAS
 from openssi_build.repository.snapshot_records import Snapshot
-from openssi_build.signing.signed_text import RevokedKeyError, SignedText
+from openssi_build.signing.signed_text import RevokedKeyError, SignedText, UnknownKeyError
 from openssi_build.stored_format import refuse_newer_json
 
 _INDEXES = re.compile(r"(?:.*/)?(?:Packages|Sources)\.[a-z0-9]+")
@@ -104,12 +104,7 @@ def begins_history(snapshot: Snapshot, problem: Error) -> bool:
     One that only revoked keys have signed may be a thief's, whatever its date; and it alone names its predecessor and the files that
     it dropped. Writers of format 1 kept no record of the development key that had signed before the site's first key.
     """
-    return isinstance(problem, RevokedKeyError) or (snapshot.format == 1 and is_unknown_key(problem))
-
-
-def is_unknown_key(problem: Error) -> bool:
-    """Return True if open_signed_text() has raised ``problem`` because the keyring has no key that signed."""
-    return problem.message.endswith("gpgv: signed by a key that is not in the keyring")
+    return isinstance(problem, RevokedKeyError) or (snapshot.format == 1 and isinstance(problem, UnknownKeyError))
 
 
 def open_trees(top: Path, number: int, open_release: Callable[[str], SignedText], where: str) -> dict[str, SignedText]:

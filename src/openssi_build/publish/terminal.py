@@ -80,6 +80,7 @@ def publish_to_target(
     progress = _TerminalProgress(make_console())
     if rollback:
         history.roll_back(replace(project, say=progress.say), rollback, allowed=allowed)
+    _refuse_revoked_keys(project)
     is_trial = development_key and table not in project.settings.publish
     freshness.check_newest(project.repo, [] if is_trial else _list_states(project, table), allowed)
     start = time.monotonic()
@@ -108,6 +109,16 @@ def _list_states(project: Project, table: PublishSettings) -> list[PublishedStat
     return [state for state in states.values() if table not in project.settings.publish or state.name == table.name]
 
 
+def _refuse_revoked_keys(project: Project) -> None:
+    """Raise Error if ``out/repo`` still gives clients a key that has been revoked since."""
+    keyring = project.repo / Path(KEYRING).name
+    revoked = keyrings.read_revoked_keys(project.settings.signing, project.root)
+    if revoked and keyring.exists():
+        offered = keyrings.read_fingerprints(keyring.read_bytes(), str(keyring))
+        for key in sorted(set(offered) & set(keyrings.read_fingerprints(revoked, "revoked"))):
+            raise Error(f"{project.repo}: made before the key {key} was revoked", hint="inv renew, then publish")
+
+
 def _refuse_development_key(project: Project, *, signs: bool) -> None:
     """Raise Error if ``out/repo`` is signed by the development key of the checkout, or, with ``signs``, would be."""
     path = project.root / signers.DEVELOPMENT_KEY
@@ -118,9 +129,10 @@ def _refuse_development_key(project: Project, *, signs: bool) -> None:
     )  # perhaps that of another checkout
     ours = keyrings.read_public_keys(path, project.root, project.settings.signing) if path.exists() else b""
     if has_development_key or _find_signed((project.repo / "InRelease", *project.repo.glob("dists/*/InRelease")), ours):
+        first = "" if project.settings.signing.keys else "inv keys make, then "
         raise Error(
             f"{project.repo}: signed by the development key, which no client should trust",
-            hint="inv keys make, then inv build-repo; for a trial, --development-key",
+            hint=f"{first}inv build-repo or inv add again; for a trial, --development-key",
         )
     # Before a snapshot of format 1, inv pull leaves out those of unknown keys.
     records = read_snapshots(project.repo) if ours else []
@@ -210,9 +222,11 @@ def pull_from_target(project: Project, origin: str, allowed: Allowed = NOTHING) 
                 retired=retired, progress=progress, states=states, allowed=allowed,
                 must_exist=table not in project.settings.publish,
             )  # fmt: skip
+            public = target.read("InRelease") if project.repo.is_dir() else None
         newest = read_newest_snapshot(project.repo)
         last_snapshot = max((state.snapshot for state in states), default=0)
-        if newest and table in project.settings.publish and last_snapshot < newest.number:
+        is_public = newest and public == (project.repo / newest.directory / "InRelease").read_bytes()
+        if newest and is_public and table in project.settings.publish and last_snapshot < newest.number:
             progress.say(
                 f"warning: {freshness.FILE} does not know snapshot {newest.number}, so that an older copy would be taken: "
                 "commit the file that the last publish wrote"

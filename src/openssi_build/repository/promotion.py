@@ -203,4 +203,4 @@ def _find_images(
 
 def _describe_versions(published: Mapping[str, Sequence[_Published]], name: str) -> str:
     versions = dict.fromkeys(f"{name}={package.version}" for package in published.get(name, ()))
-    return f"there are: {', '.join(versions)}" if versions else "no package has that name"
+    return f"there are: {', '.join(versions)}" if versions else "inv list shows the packages of each suite"

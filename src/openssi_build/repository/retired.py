@@ -93,7 +93,7 @@ def refuse_info_changes(
                 raise Error(
                     f"{prefix}Release: {name} would change from '{old.get(name, '')}' to '{value}': apt-get update then fails on "
                     "every client that does not run it with --allow-releaseinfo-change",
-                    hint="set it in openssi.toml as it was; to change it all the same: inv build-repo --allow-releaseinfo-change",
+                    hint="set it in openssi.toml as it was; to change it all the same: inv renew --allow-releaseinfo-change",
                 )
 
 

@@ -18,6 +18,7 @@ from openssi_build.signing.new_keys import KeyRequest
 SIGNS, STANDBY = "signs", "standby"  # the uses of a key
 _HOME = Path("out/keys/gnupg")
 _PUBLISHED = Path("packaging/published.toml")
+_KEEP = "commit openssi.toml and packaging, and keep a new copy: inv keys export --secret"
 _LATER = "when every client has the new openssi-archive-keyring: inv keys rotate --finish"
 _RETIRED = (
     "remove the new entry of [signing] retired when no snapshot and no boot image is signed by the old key any more"
@@ -89,7 +90,7 @@ def plan_rotation(project: Project, request: KeyRequest) -> KeyChange:
     def add_to_keyring() -> str:
         fingerprint = new_keys.make_keyring_key(project, signers.find_keyring_home(settings, project.root), named)
         edit_settings(project.root, "signing", {"keys": [*settings.keys, fingerprint]})
-        return f"{fingerprint} also signs from the next publish on; {_LATER}"
+        return f"{fingerprint} also signs from the next snapshot on (inv renew publish); {_KEEP}; {_LATER}"
 
     def add_to_variable() -> str:
         fingerprint, secret = new_keys.make_exported_key(project, named)
@@ -109,7 +110,7 @@ def plan_end_of_rotation(project: Project) -> KeyChange:
 
     def end_in_keyring() -> str:
         edit_settings(project.root, "signing", {"keys": [settings.keys[-1]], "retired": _retire(project, newest)})
-        return f"from the next publish on {settings.keys[-1]} signs alone; {_RETIRED}"
+        return f"{settings.keys[-1]} signs alone from the next snapshot on (inv renew publish); commit openssi.toml; {_RETIRED}"
 
     def end_in_variable() -> str:
         next_step = _write_variable(project, [newest])
@@ -217,9 +218,33 @@ def plan_revocation(project: Project, request: KeyRequest) -> KeyChange:
         if not settings.keys:
             return f"set ${settings.key_variable} to the content of {path}, then remove it; {standby} signs from then on; {_PUBLISH}"
         path.unlink()  # it is in the keyring now
-        return f"{standby} signs from now on; {_PUBLISH}"
+        return f"{standby} signs from now on; keep a new copy: inv keys export --secret; {_PUBLISH}"
 
     return KeyChange(dict.fromkeys(lost, "revoked") | {standby: SIGNS}, (STANDBY,), apply, (standby,))
+
+
+def plan_new_keys(project: Project, request: KeyRequest) -> KeyChange:
+    """Plan, for the day when the standby key is lost too, that all keys are revoked and new ones made, which no client knows."""
+    settings = project.settings.signing
+    lost = [*_find_lost_keys(settings, project.root), *_find_standby_keys(project)]
+    home = signers.find_keyring_home(settings, project.root)
+    new_keys.check_keyring_directory(home)
+    revocations = _read_revocations(project, lost)
+
+    def apply() -> str:
+        fingerprint = new_keys.make_keyring_key(project, home, request)
+        carry, revoked = [new_keys.make_standby_key(project, request)], _write_revocations(project, revocations)
+        edit_settings(project.root, "signing", {"keys": [fingerprint], "carry": carry, "revoked": revoked})
+        return (
+            f"{fingerprint} signs from now on; {_KEEP}; then inv renew and inv publish, each with --reinstall-keyring"
+        )
+
+    return KeyChange(dict.fromkeys(revocations, "revoked"), (SIGNS, STANDBY), apply)
+
+
+def has_standby_key(project: Project) -> bool:
+    """Return True if the secret key of a standby key is where plan_revocation() takes it."""
+    return any(new_keys.standby_path(project, fingerprint).is_file() for fingerprint in _find_standby_keys(project))
 
 
 def _require_no_variable(settings: SigningSettings) -> None:
@@ -253,11 +278,11 @@ def _take_standby_key(project: Project) -> tuple[str, str]:
     if standby_keys:
         raise Error(
             f"{new_keys.standby_path(project, next(iter(standby_keys)))}: the standby key is not there",
-            hint=_COPY_BACK,
+            hint=f"{_COPY_BACK}; if it is lost, too: --reinstall-keyring",
         )
     raise Error(
         "openssi.toml: [signing] carry: no standby key: clients know no other key",
-        hint="inv keys standby makes one, but each client then needs the new keyring as at the first contact",
+        hint="if the key still signs: inv keys standby, inv renew publish, and let clients upgrade; else --reinstall-keyring",
     )
 
 

@@ -60,11 +60,13 @@ def manage_keys(
     dry_run: bool = False,
     as_json: bool = False,
     check_successors: Callable[[Sequence[str]], None] | None = None,
+    reinstall_keyring: bool = False,
 ) -> None:
     """Carry out ``action`` (list, make, export, rotate, standby or revoke) and print the result; Error names an unknown one.
 
     With ``dry_run`` it checks settings and keys, and prints the keys that would be added, ended or changed.
     ``check_successors`` is given the keys that are to sign in place of the present ones, and may refuse them by an Error.
+    With ``reinstall_keyring`` it is not asked, and revoke needs no standby key.
     """
     if as_json and action != "list":
         raise Error(f"inv keys {action}: --json goes with the list alone", hint="inv keys --json")
@@ -75,8 +77,11 @@ def manage_keys(
     elif action in _PLANS:
         request = KeyRequest(name, expires, algorithm)
         ends = finish and action == "rotate"
-        change = key_changes.plan_end_of_rotation(project) if ends else _PLANS[action](project, request)
-        if check_successors and change.successors:
+        plan = _PLANS[action]
+        if action == "revoke" and reinstall_keyring and not key_changes.has_standby_key(project):
+            plan = key_changes.plan_new_keys
+        change = key_changes.plan_end_of_rotation(project) if ends else plan(project, request)
+        if check_successors and change.successors and not reinstall_keyring:
             check_successors(change.successors)
         project.say(change.describe(request) if dry_run else change.apply())
         if not dry_run:
@@ -100,12 +105,15 @@ def _name_stale_copies(project: Project, change: KeyChange) -> None:
 def print_keys(project: Project, *, as_json: bool = False) -> None:
     """Print the keys that sign and the further keys of clients, with their expiry and the verdict of apt's policy."""
     settings = project.settings.signing
-    with signers.open_signer(settings, project.root) as signer:
-        refused = policy.find_refusals(signer, project.with_messages_on_stderr() if as_json else project)
+    with signers.open_known_keys(settings, project.root, secret_first=True) as signer:
+        if isinstance(signer, signers.PublicSigner):
+            refused = dict.fromkeys(signer.fingerprints, "not asked: no secret key here")
+        else:
+            refused = policy.find_refusals(signer, project.with_messages_on_stderr() if as_json else project)
         rows = [_key_row(key, signer, refused) for key in signer.client_keys()]
         warnings = expiry_warnings(signer.signing_keys(), settings.warn_days)
         fingerprint = format_fingerprint(signer.public_keys())
-    if signers.signs_with_development_key(settings):
+    if signers.verifies_with_development_key(settings):
         warnings.append("this is the development key of this checkout; inv keys make makes one for publishing")
     if as_json:
         project.say(json.dumps({"keys": rows, "keyring": fingerprint, "warnings": warnings}, indent=2))

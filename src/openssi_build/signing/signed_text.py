@@ -38,6 +38,10 @@ class RevokedKeyError(Error):
     """Only revoked keys have signed: the signature may be a thief's, whatever its date."""
 
 
+class UnknownKeyError(Error):
+    """No key of the keyring has signed."""
+
+
 class _Seal(enum.Enum):
     SEAL = enum.auto()
 
@@ -82,7 +86,7 @@ def open_signed_text(
         signers, date = _verify(text, armor, keyring, expired)
         return SignedText(text, _Seal.SEAL, armor, signers, date)
     except Error as problem:
-        kind = RevokedKeyError if isinstance(problem, RevokedKeyError) else Error
+        kind = type(problem) if isinstance(problem, RevokedKeyError | UnknownKeyError) else Error
         raise kind(f"{where}: {problem.message}", hint=problem.hint) from None
 
 
@@ -159,6 +163,6 @@ def read_verdict(report: str, expired: bool) -> tuple[tuple[str, ...], int]:
     kinds = {line[0] for line in words}
     if not valid or "BADSIG" in kinds:
         kind = next((kind for kind in _PROBLEMS if kind in kinds), "")
-        problem = RevokedKeyError if kind == "REVKEYSIG" else Error
+        problem = {"REVKEYSIG": RevokedKeyError, "NO_PUBKEY": UnknownKeyError}.get(kind, Error)
         raise problem(f"gpgv: {_PROBLEMS.get(kind, 'no signature')}")
     return tuple(line[10] for line in valid), max(int(line[3]) for line in valid)

@@ -13,6 +13,7 @@ import os
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -265,8 +266,15 @@ def _from_public_keys(settings: SigningSettings, root: Path, keyring: bytes, whe
         raise
 
 
-def open_known_keys(settings: SigningSettings, root: Path) -> GpgSigner:
-    """Return a signer with the public keys of ``settings``; it needs no secret key if ``[signing] keyring`` or PUBLIC_KEYS has them."""
+def open_known_keys(settings: SigningSettings, root: Path, *, secret_first: bool = False) -> GpgSigner:
+    """Return a signer with the public keys of ``settings``; it needs no secret key if ``[signing] keyring`` or PUBLIC_KEYS has them.
+
+    With ``secret_first`` it has the secret keys wherever they are at hand.
+    """
+    if secret_first and not signs_with_development_key(settings):
+        with contextlib.suppress(Error):
+            open_unchecked_signer(settings, root).close()
+            settings = replace(settings, keyring=None)
     if settings.keyring:
         return open_public_signer(settings, root)
     paths = [root / PUBLIC_KEYS / f"{key}.gpg" for key in settings.keys]

@@ -9,6 +9,7 @@ from openssi_build.settings import ADDRESSES
 from openssi_build.tasks.decorator import DRY_RUN_HELP, REINSTALL_HELP, task
 
 _TARGET = f"name of a [[publish]] table, by default the only one, or an address: {ADDRESSES}"
+_INFO_CHANGE = "change what apt-get update takes only with this flag on each client: origin, label, priority"
 _OLDER = "change a repository that is older than the last published state"
 _EXPIRED = "change a repository whose Release has expired: it may be an old copy"
 _FUTURE = "change a repository whose Release is dated in the future, and date the next one by this clock"
@@ -25,7 +26,7 @@ _FUTURE = "change a repository whose Release is dated in the future, and date th
         "unsigned": "without the secret key: leave out/repo alone and make out/unsigned, for inv sign",
         "development_key": "sign with this checkout's development key, whatever keys are set: a repository to try",
         "date": "of the new Release, in seconds since 1970; by default now",
-        "allow_releaseinfo_change": "change what apt-get update takes only with this flag on each client: origin, label, priority",
+        "allow_releaseinfo_change": _INFO_CHANGE,
         "reinstall_keyring": REINSTALL_HELP,
     }
 )
@@ -71,6 +72,7 @@ def build_repo(
         "unsigned": "without the secret key: leave out/repo alone and make out/unsigned, for inv sign",
         "date": "of the new Release, in seconds since 1970; by default now",
         "reinstall_keyring": REINSTALL_HELP,
+        "allow_releaseinfo_change": _INFO_CHANGE,
     }
 )
 def renew(
@@ -81,6 +83,7 @@ def renew(
     unsigned: bool = False,
     date: int = 0,
     reinstall_keyring: bool = False,
+    allow_releaseinfo_change: bool = False,
 ) -> None:
     """Sign out/repo again before it expires, without a build.
 
@@ -90,7 +93,9 @@ def renew(
     from openssi_build.repository.freshness import Allowed
 
     allowed = Allowed(older, expired, future, reinstall_keyring)
-    renew_repository(project, allowed=allowed, without_key=unsigned, date=date or None)
+    renew_repository(
+        project, allowed=allowed, without_key=unsigned, date=date or None, info_change=allow_releaseinfo_change
+    )
 
 
 @task(
@@ -146,7 +151,7 @@ def snapshots(project: Project, json: bool = False) -> None:
     word="words",
     several=True,
     help={
-        "words": "parts of the name or the description; with '*' the whole name",
+        "words": "parts of the name or the short description; with '*' the whole name",
         "suite": "this one alone",
         "json": "as JSON",
     },

@@ -46,5 +46,5 @@ def keys(
 
     manage_keys(
         project, action, name=name, expires=expires, algorithm=algorithm, finish=finish, output=output, secret=secret,
-        dry_run=dry_run, as_json=json, check_successors=None if reinstall_keyring else check_successors,
+        dry_run=dry_run, as_json=json, check_successors=check_successors, reinstall_keyring=reinstall_keyring,
     )  # fmt: skip

@@ -81,7 +81,7 @@ def test_a_release_that_apt_refuses_until_its_user_accepts_the_change_needs_a_fl
     made = SmallRepository(tmp_path)
     made.publish(made.deb("one"))
     made.settings = replace(made.settings, **change)
-    with pytest.raises(Error, match=f"{fault}: apt-get update .*inv build-repo --allow-releaseinfo-change"):
+    with pytest.raises(Error, match=f"{fault}: apt-get update .*inv renew --allow-releaseinfo-change"):
         made.publish(made.deb("two"))
     assert replace(made.writer, info_change=True).publish([made.deb("two")]).number == 2
 
