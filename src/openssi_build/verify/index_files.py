@@ -193,9 +193,9 @@ class IndexChecker:
         split = {name for name in texts if "/binary-all/" in name}
         reads_all = "all" in self.release.words("Architectures")
         reads_all &= "Packages" not in self.release.words("No-Support-for-Architecture-all")
-        alone = _identities(text for name, text in texts.items() if name in split)
+        alone = {name.partition("/binary-")[0]: _identities([texts[name]]) for name in split}  # by component
         for name in sorted(set(texts) - split):
-            lacking = alone - _identities([texts[name]])
+            lacking = alone.get(name.partition("/binary-")[0], set()) - _identities([texts[name]])
             if lacking and not reads_all:
                 examples = ", ".join(sorted(lacking)[:3])
                 self.faults.append(
