@@ -15,8 +15,13 @@ from rich.table import Table
 
 from openssi.core.errors import Error
 from openssi_build.console import make_console
-from openssi_build.next_snapshot import check_published_state as check_published_state  # callers find it here
-from openssi_build.next_snapshot import make_repository_writer, open_adding_signer, open_known_signer, unpublished_error
+from openssi_build.next_snapshot import (
+    check_published_state,  # noqa: F401 - callers find it here
+    make_repository_writer,
+    open_adding_signer,
+    open_known_signer,
+    unpublished_error,
+)
 from openssi_build.packages import prebuilt
 from openssi_build.packages.names import list_own_names
 from openssi_build.project import Project

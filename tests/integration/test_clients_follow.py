@@ -121,7 +121,7 @@ def test_the_first_real_key_starts_a_clean_repository(new_site: PlayedSite, firs
     assert "your key starts a clean repository" in new_site.inv(line, "publish")
     assert snapshot_numbers(new_site.www) == snapshot_numbers(new_site.root / "out/repo.trial") == [1]
     assert not list(new_site.www.rglob(f"{BUILT}_1.0*"))
-    (package,) = new_site.www.rglob(f"{KEYRING_PACKAGE}_*")
+    (package,) = new_site.www.rglob(f"{KEYRING_PACKAGE}_*.deb")
     assert not signers.has_development_key(read_package_files(package)[client_files.KEYRING.lstrip("/")])
     assert load_settings(new_site.root).signing.retired == ()
     new_site.inv("keys revoke", "renew", "publish")

@@ -122,7 +122,7 @@ def snapshot(record: str | None) -> Callable[[Path], None]:
         ("verify-repo {top}/text", nothing, "{top}/text: not a directory (expected the top directory of a repository"),
         ("verify-repo {top}/directory", nothing, "{top}/directory: no repository here: neither dists/trixie/InRelease nor"),
         ("verify-repo {web}/no", nothing, "{web}/no: no repository here: neither dists/trixie/InRelease nor InRelease (check"),
-        ("verify-repo http://127.0.0.1:1/", nothing, "http://127.0.0.1:1/snapshots.json: Connection refused (check"),
+        ("verify-repo http://127.0.0.1:1/", nothing, "http://127.0.0.1:1/dists/trixie/InRelease: Connection refused (check"),
         ("verify-repo ftp://example.org/", nothing, "ftp://example.org/: " + NO_URL),
         ("verify-repo http:/example.org", nothing, "http:/example.org: " + NO_URL),
         ("verify-repo http://", nothing, "http://: " + NO_URL),
