@@ -238,7 +238,7 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
             shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
         run_lines(steps["step-server"])
         keep("3.0")
-    assert steps.taken == steps.keys()
+    assert steps.keys() - steps.taken == {"step-no-key"}  # after it no client follows: see test_publishing_pages.py
     with signers.open_signer(replace(thief, carry=(), home=Path("out/stolen")), tree) as signer:
         evil, rules = [package(base, "one", "9.9")], settings.load_settings(tree).repository
         RepositoryWriter(base / "states/9.9", rules, base, signer).publish(evil)
