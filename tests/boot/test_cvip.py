@@ -10,7 +10,7 @@ import pytest
 from support import package_chroot
 from support.tools import ROOT, needs
 
-from openssi.cluster import derived_files
+from openssi.cluster.etc import derived_files
 from openssi.core.qemu import Machine
 from openssi.cvip.port_weights import CvipSettings, PortWeight
 from openssi_build.boot import qualified_kernels

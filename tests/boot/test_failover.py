@@ -9,7 +9,7 @@ import pytest
 from support import lost_server, package_chroot
 from support.tools import needs
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import run
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab

@@ -14,9 +14,9 @@ import pytest
 from support.network_boots import NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
 from support.tools import exhaustive_except, needs
 
-from openssi.cluster import localboot
-from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster, ClusterSettings
+from openssi.cluster.boot import localboot
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.configuration import Cluster, ClusterSettings
 from openssi.core import run
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine

@@ -10,7 +10,7 @@ from support.member_consoles import ask_layer, find_server, type_in_layer, wait_
 from support.member_watch import Watch
 from support.tools import needs
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.power_switch import PROGRAM, PowerSwitch

@@ -19,8 +19,9 @@ from support.member_consoles import (
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
 
-from openssi.cluster import fstab, moved_filesystems
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.config import fstab
+from openssi.cluster.ha import moved_filesystems
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import run
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab

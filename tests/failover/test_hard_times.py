@@ -20,7 +20,7 @@ from support.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab

@@ -9,7 +9,7 @@ from support.installed_members import Members
 from support.member_stages import failover_on
 from support.tour import empty
 
-from openssi.cluster.failover_settings import IN_LAYER
+from openssi.cluster.ha.failover_settings import IN_LAYER
 from openssi_build.lab import machines
 from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.walk import BOOT_S, PROMPT

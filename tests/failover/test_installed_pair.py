@@ -12,8 +12,8 @@ from support.member_consoles import wait_for_more
 from support.member_stages import two_nodes_with_own_disks
 from support.waiting import eventually
 
-from openssi.cluster.failover_settings import IN_LAYER
-from openssi.cluster.power_control import BOARDS
+from openssi.cluster.ha.bmc import BOARDS
+from openssi.cluster.ha.failover_settings import IN_LAYER
 from openssi.core.qemu import Machine
 from openssi_build.lab.installed_members import PAIR
 from openssi_build.lab.power_switch import PowerSwitch

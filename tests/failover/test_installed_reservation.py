@@ -13,7 +13,7 @@ from support import package_chroot
 from support.installed_members import Members
 from support.servers import free_port
 
-from openssi.cluster.failover_settings import IN_LAYER, FailoverSettings
+from openssi.cluster.ha.failover_settings import IN_LAYER, FailoverSettings
 from openssi_build.lab import disk_array, machines, small_members
 from openssi_build.lab.installed_members import PAIR, make_disks
 from openssi_build.lab.walk import BOOT_S, PROMPT

@@ -9,7 +9,7 @@ import pytest
 from support.installed_members import HOME, Members
 from support.member_stages import two_nodes
 
-from openssi.cluster.disk_login import LOGIN
+from openssi.cluster.ha.iscsi import LOGIN
 from openssi.core import run
 from openssi_build.lab import machines
 from openssi_build.lab.installed_members import OUTSIDE, PAIR

@@ -11,8 +11,8 @@ from support.tools import needs
 from support.tour import empty
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import failover
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover import enable
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.project import Project
@@ -52,7 +52,7 @@ def test_the_node_with_the_complete_copy_keeps_its_memory(project: Project, tmp_
     with chroot.Chroot(base) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
         small_members.make_root(project, debian.path, tmp_path)
         disks = {number: empty(tmp_path / f"disk{number}.img", DISK_MIB * small_members.MIB) for number in (1, 2)}
-        members = small_members.make_members(project, debian.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        members = small_members.make_members(project, debian.path, settings, lab, disks, [enable.MIRROR_DRIVER])
         members = members.with_hook("failover", _PLAY)
         source, _ = (members.start(number) for number in disks)
         source.wait("COPIED", PATIENCE_S)

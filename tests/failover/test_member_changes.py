@@ -21,9 +21,10 @@ from support.member_consoles import (
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import configuration, engine_members, failover_settings
-from openssi.cluster.failover_engine import standby_command
-from openssi.cluster.failover_settings import IN_LAYER, MEMBERS, FailoverSettings
+from openssi.cluster.config import configuration
+from openssi.cluster.ha import engine_members, failover_settings
+from openssi.cluster.ha.failover_settings import IN_LAYER, MEMBERS, FailoverSettings
+from openssi.cluster.ha.pacemaker import standby_command
 from openssi.core import files, run
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab

@@ -27,8 +27,8 @@ from support.partitions import play_partition
 from support.tools import needs
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import failover
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover import enable
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import run
 from openssi.core.qemu import Machine
 from openssi_build.lab import mirrored_disks, small_members
@@ -87,7 +87,7 @@ def open_members(
         )
         run.run(["debugfs", "-w", "-f", "-", content], input=damage)
         disks = mirrored_disks.make_mirrored_disks(session, directory, content)
-        members = small_members.make_members(project, session.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        members = small_members.make_members(project, session.path, settings, lab, disks, [enable.MIRROR_DRIVER])
         if image:
             more = mirrored_disks.make_mirrored_disks(session, directory, image, mirrored_disks.FURTHER_COPIES)
             members = replace(members, further=more)

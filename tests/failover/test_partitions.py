@@ -18,7 +18,7 @@ from support.member_watch import Watch
 from support.partitions import MEETING_S, PAIRS, ROLES, TRIED, play_partition
 from support.tools import needs
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi_build.lab import disk_array, small_members
 from openssi_build.lab.machines import Lab
 from openssi_build.project import Project

@@ -12,7 +12,7 @@ from support.management_board import PASSWORD, SYSTEM, USER, started_board, star
 from support.tools import needs
 from support.waiting import eventually
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import Lab

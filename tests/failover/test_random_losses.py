@@ -18,8 +18,8 @@ from support.member_copies import replay_journal, wait_for_equal_copies
 from support.member_watch import Watch
 from support.tools import needs
 
-from openssi.cluster.failover import MIRROR_DRIVER
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover.enable import MIRROR_DRIVER
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.errors import Error
 from openssi.core.qemu import Machine
 from openssi_build.lab import mirrored_disks, small_members, witness_host

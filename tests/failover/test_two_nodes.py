@@ -21,8 +21,8 @@ from support.member_consoles import (
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
 
-from openssi.cluster import failover
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.failover import enable
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import disk_array, mirrored_disks, small_members
 from openssi_build.lab.machines import Lab, machine_mac
@@ -137,7 +137,7 @@ def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_s
     with Lab(tmp_path, tmp_path, nice=-10) as lab:
         content = small_members.make_root(project, debian.path, tmp_path, NODES[:2])
         disks = mirrored_disks.make_mirrored_disks(debian, tmp_path, content)
-        members = small_members.make_members(project, debian.path, settings, lab, disks, [failover.MIRROR_DRIVER])
+        members = small_members.make_members(project, debian.path, settings, lab, disks, [enable.MIRROR_DRIVER])
         first = join(members, 1, 2)
         server, other = lab.machines[first], lab.machines[3 - first]
         wait_for_more(server, EQUAL, 0)

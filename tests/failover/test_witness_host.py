@@ -17,7 +17,7 @@ from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
 from support.witness import run_beside_witness
 
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine
 from openssi_build.lab import small_members
 from openssi_build.lab.machines import HOST, Lab

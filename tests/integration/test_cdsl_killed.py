@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from support import killed
 
-from openssi.cluster import cdsl, configuration
+from openssi.cluster.cdsl import cdsl
+from openssi.cluster.config import configuration
 from openssi.core import files
 
 pytestmark = pytest.mark.integration

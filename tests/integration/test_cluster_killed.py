@@ -13,7 +13,9 @@ from support import killed
 from support.clusters import EARTH, killed_add, killed_make, killed_remove, killed_undo, make_cluster
 from support.tftp_trees import assert_tree_boots
 
-from openssi.cluster import boot_services, configuration, nodes
+from openssi.cluster.boot import boot_services
+from openssi.cluster.config import configuration
+from openssi.cluster.provision import nodes
 from openssi.commands import call_main, ssi_ksync
 from openssi.core.platforms import host_architecture
 

@@ -10,7 +10,9 @@ from support.clusters import EARTH, make_cluster
 from support.package_chroot import small_base
 from support.tools import ROOT, needs
 
-from openssi.cluster import configuration, derived_files, nodes
+from openssi.cluster.config import configuration
+from openssi.cluster.etc import derived_files
+from openssi.cluster.provision import nodes
 from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.integration

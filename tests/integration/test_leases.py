@@ -9,7 +9,7 @@ import pytest
 from support.package_chroot import small_base
 from support.tools import ROOT, needs
 
-from openssi.cluster.clustertab import Node
+from openssi.cluster.config.clustertab import Node
 from openssi.core import run
 from openssi.netboot import dhcp
 from openssi.netboot.network import Network

@@ -10,7 +10,7 @@ import pytest
 from support.package_chroot import small_base
 from support.tools import ROOT, needs, unshare
 
-from openssi.cluster import derived_files
+from openssi.cluster.etc import derived_files
 from openssi.core import run
 from openssi.core.platforms import host_architecture
 from openssi_build.upstream import chroot

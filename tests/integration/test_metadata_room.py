@@ -9,7 +9,7 @@ import pytest
 from support import package_chroot
 from support.tools import needs
 
-from openssi.cluster.root_conversion import ROOM
+from openssi.cluster.failover.drbd_metadata import ROOM
 from openssi.core import files
 from openssi_build.upstream.chroot import Chroot
 

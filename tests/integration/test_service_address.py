@@ -10,7 +10,7 @@ from support.clusters import make_cluster
 from support.tools import ROOT, needs, unshare
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import configuration
+from openssi.cluster.config import configuration
 from openssi.core import run
 
 pytestmark = pytest.mark.integration

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 from support.tools import needs
 
-from openssi.cluster import first_node_plan, health, obstacles
+from openssi.cluster.checks import health, preflight
+from openssi.cluster.provision import first_node_plan
 from openssi.core import run
 
 pytestmark = pytest.mark.integration
@@ -31,7 +32,7 @@ def _planned(root: Path) -> str:
     ours = first_node_plan.sshd_text(root, "10.0.0.0/24")
     if "persourcepenalties" not in health.sshd_settings("10.0.0.2", f"HostKey {root}/key\n"):
         ours = ours.replace("PerSourcePenaltyExemptList", "#")
-    return obstacles.planned_sshd_config(root, ours)
+    return preflight.planned_sshd_config(root, ours)
 
 
 @pytest.mark.parametrize(

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import answers, configuration, first_node, first_node_plan, node_directories, nodes
-from openssi.cluster.answers import Answers
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.node_requests import NodeRequest
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.provision import answers, first_node, first_node_plan, node_directories, nodes
+from openssi.cluster.provision.answers import Answers
+from openssi.cluster.provision.node_requests import NodeRequest
 from support import killed, machine_tree
 
 EARTH = NodeRequest(2, "52:54:00:00:00:02", "10.0.0.22", "P", "earth")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 
-from openssi.cluster import first_node
+from openssi.cluster.provision import first_node
 from openssi_build.lab import machines
 from openssi_build.lab.walk import BOOT_S, PROMPT
 from support import devices

@@ -7,7 +7,7 @@ import stat
 from ipaddress import IPv4Interface
 from pathlib import Path
 
-from openssi.cluster.interfaces import Interface
+from openssi.cluster.config.interfaces import Interface
 from openssi.core.platforms import host_architecture
 
 NIC = Interface("eth1", "52:54:00:00:00:01", IPv4Interface("10.0.0.1/24"))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster.clustertab import Node
+from openssi.cluster.config.clustertab import Node
 from openssi.core.qemu import qemu_command
 from openssi.netboot.network import Network
 from openssi_build.boot import manifest

@@ -9,18 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import (
-    configuration,
-    failover,
-    failover_members,
-    failover_settings,
-    localboot,
-    nodes,
-    obstacles,
-    remote_commands,
-)
-from openssi.cluster.failover_settings import FailoverSettings
-from openssi.cluster.node_requests import NodeRequest
+from openssi.cluster.boot import localboot
+from openssi.cluster.checks import preflight
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable
+from openssi.cluster.ha import failover_members, failover_settings
+from openssi.cluster.ha.failover_settings import FailoverSettings
+from openssi.cluster.provision import nodes
+from openssi.cluster.provision.node_requests import NodeRequest
+from openssi.cluster.remote import remote_commands
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi.initrd import cpio, failover_layer
@@ -42,7 +39,7 @@ def make_failover_tree(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     layer = [cpio.file_entry("etc/failover.members", MEMBERS), cpio.file_entry("etc/failover.conf", b"watchdog=5\n")]
     files.write_file(tree / LAYER, cpio.pack_cpio(layer, date=0))
     monkeypatch.setenv("OPENSSI_ROOT", str(tree))
-    monkeypatch.setattr(obstacles, "require_free_addresses", lambda *_: None)
+    monkeypatch.setattr(preflight, "require_free_addresses", lambda *_: None)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: MEMBERS.decode().splitlines())
     return tree
 
@@ -96,7 +93,7 @@ def play_engine(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Engine:
     engine.start("node1 node2 node3")
     monkeypatch.setattr(remote_commands, "ask_node", engine.answer)
     monkeypatch.setattr(failover_layer, "pack_layer", pack_layer)
-    monkeypatch.setattr(failover, "make_images", lambda _: None)
+    monkeypatch.setattr(enable, "make_images", lambda _: None)
     monkeypatch.setattr(localboot, "stable_device_name", lambda *words: words[-1])
     monkeypatch.setattr(localboot, "install_boot_device", lambda _, node: engine.answer(node.number, ["boot device"]))
     return engine

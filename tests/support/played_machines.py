@@ -9,18 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import (
-    configuration,
-    ending_nodes,
-    engine_votes,
-    failover_engine,
-    failover_settings,
-    membership,
-    parallel_commands,
-    remote_commands,
-)
-from openssi.cluster.membership import DOWN, UP, Member
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.config import configuration
+from openssi.cluster.ha import failover_settings, pacemaker, quorum
+from openssi.cluster.membership import ending_nodes, serf
+from openssi.cluster.membership.serf import DOWN, UP, Member
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.core.errors import Error
 
 VERBS = ("reboot", "poweroff")
@@ -47,7 +41,7 @@ class Machines:
             n: Member(
                 n,
                 DOWN if n in down else UP,
-                membership.LEFT if n in down else "",
+                serf.LEFT if n in down else "",
                 "init" if n == self.server else "node",
                 "",
             )
@@ -64,8 +58,8 @@ class Machines:
             self.down, self.absent = set(numbers), set(numbers)
         return []
 
-    def query_votes(self) -> engine_votes.Votes:
-        return engine_votes.Votes(frozenset({1, 2, 3} - self.off), frozenset(), 3, 2)
+    def query_votes(self) -> quorum.Votes:
+        return quorum.Votes(frozenset({1, 2, 3} - self.off), frozenset(), 3, 2)
 
     def ask_node(self, number: int, argv: list[str], **_: object) -> list[str]:
         assert number == self.server
@@ -80,7 +74,7 @@ class Machines:
             self.events.append(f"move to {self.server}")
             return ["moved"]
         absent, self.absent = self.absent | self.off, set()
-        members = [vars(failover_engine.EngineMember(n, n not in absent, n == self.server)) for n in (1, 2, 3)]
+        members = [vars(pacemaker.EngineMember(n, n not in absent, n == self.server)) for n in (1, 2, 3)]
         copy = self.copies.pop() if self.copies else None
         return [
             json.dumps(
@@ -104,10 +98,10 @@ def play_machines(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> Machin
     with (cluster_tree / configuration.TABLE).open("a") as table:
         table.writelines(f"{n}\t10.0.0.{n}\t52:54:00:00:00:0{n}\tP\t0\t-\n" for n in (3, 4))
     played = Machines(cluster_tree)
-    monkeypatch.setattr(membership, "read_members", played.read_members)
+    monkeypatch.setattr(serf, "read_members", played.read_members)
     monkeypatch.setattr(parallel_commands, "run_on_nodes", played.run_on_nodes)
     monkeypatch.setattr(remote_commands, "ask_node", played.ask_node)
-    monkeypatch.setattr(engine_votes, "query_votes", played.query_votes)
+    monkeypatch.setattr(quorum, "query_votes", played.query_votes)
     monkeypatch.setattr("time.sleep", lambda _: None)
     (cluster_tree / failover_settings.SERVED_HERE).parent.mkdir(parents=True)
     (cluster_tree / failover_settings.SERVED_HERE).touch()

@@ -11,7 +11,7 @@ import pytest
 from support.sources import parse_source
 from support.tools import ROOT
 
-from openssi.cluster import localboot
+from openssi.cluster.boot import localboot
 from openssi.core import platforms
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, BootClient, BootFile, Suite

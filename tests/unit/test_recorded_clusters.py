@@ -11,8 +11,10 @@ from support.commands import run_command
 from support.named_releases import RECORDS, read_named_releases
 from support.recorded_clusters import make_machine, restore_cluster
 
-from openssi.cluster import configuration, journal, nodes
-from openssi.cluster.node_requests import NodeRequest
+from openssi.cluster.config import configuration
+from openssi.cluster.etc import journal
+from openssi.cluster.provision import nodes
+from openssi.cluster.provision.node_requests import NodeRequest
 
 RANDOM = r"cluster/etc/serf-key|cluster/node\d/etc/machine-id"
 SOURCES = rf"{RANDOM}|etc/(clustertab|clustername|fstab|openssi/.*)|cluster/etc/(.*\.toml|pernode)|cluster/node\d/.*"

@@ -1,1 +1,5 @@
-"""The cluster: its table of nodes, its settings, and the steps that make, extend and undo it."""
+"""The cluster, in packages by subject; pyproject.toml has the order in which they may import each other."""
+
+from openssi.cluster.moved_modules import install_finder
+
+install_finder()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster import node_sets
-from openssi.cluster.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.membership import UP
+from openssi.cluster.membership import node_sets
+from openssi.cluster.membership.cluster_view import ClusterView, observe_cluster
+from openssi.cluster.membership.serf import UP
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.cvip import cvip_state, port_weights

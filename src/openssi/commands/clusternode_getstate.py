@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster.cluster_view import observe_cluster
+from openssi.cluster.membership.cluster_view import observe_cluster
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 

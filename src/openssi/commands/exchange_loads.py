@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event
 
-from openssi.cluster import configuration, load_figures
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.node_datagrams import NodeDatagrams
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.membership import load_figures
+from openssi.cluster.membership.node_datagrams import NodeDatagrams
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files

@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, load_figures, remote_commands
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import load_figures
+from openssi.cluster.remote import remote_commands
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, command_words, make_parser
 from openssi.core import run

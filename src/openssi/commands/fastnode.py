@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster import load_figures
+from openssi.cluster.membership import load_figures
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error

@@ -8,7 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from openssi.cluster import configuration, failover_settings, kept_files, link_repair
+from openssi.cluster.cdsl import link_repair
+from openssi.cluster.config import configuration
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.nfsroot import kept_files
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import systemd

@@ -6,7 +6,8 @@ import signal
 from collections.abc import Sequence
 from functools import partial
 
-from openssi.cluster import configuration, service_address
+from openssi.cluster.config import configuration
+from openssi.cluster.nfsroot import service_address
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import systemd

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, kept_files
+from openssi.cluster.config import configuration
+from openssi.cluster.nfsroot import kept_files
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 

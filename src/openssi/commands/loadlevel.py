@@ -8,7 +8,10 @@ from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster import configuration, differences, load_figures, node_sets, placement
+from openssi.cluster.config import configuration
+from openssi.cluster.loadlevel import placement
+from openssi.cluster.membership import load_figures, node_sets
+from openssi.cluster.provision import dry_runs
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
@@ -54,7 +57,7 @@ def main(argv: Sequence[str]) -> int:
             old = placement.read_loadlevel_settings(root)
             new = change_settings(old, options.action, numbers, everyone, later=options.all)
             if options.dry_run:
-                lines = differences.settings_difference(root, placement.SETTINGS, new.text)
+                lines = dry_runs.settings_difference(root, placement.SETTINGS, new.text)
                 print("\n".join(lines or ["nothing changes"]))
                 return 0
             placement.write_loadlevel_settings(root, new)

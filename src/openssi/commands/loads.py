@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, load_figures, node_sets
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import load_figures, node_sets
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import cdsl, configuration
+from openssi.cluster.cdsl import cdsl
+from openssi.cluster.config import configuration
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from openssi.cluster import cdsl, configuration
+from openssi.cluster.cdsl import cdsl
+from openssi.cluster.config import configuration
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
@@ -43,7 +44,8 @@ def _watch_directory(root: Path) -> None:
     """Have all nodes that are up look for directories with CDSLs now."""
     if configuration.this_node_number(root) is None:
         return  # before the first boot as a node nothing watches
-    from openssi.cluster import node_sets, parallel_commands  # they take longer than all else
+    from openssi.cluster.membership import node_sets  # they take longer than all else
+    from openssi.cluster.remote import parallel_commands  # they take longer than all else
 
     with suppress(Error):
         living_numbers = node_sets.living_nodes(configuration.load_cluster(root))

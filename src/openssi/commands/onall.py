@@ -9,8 +9,10 @@ import sys
 from collections.abc import Sequence
 from itertools import zip_longest
 
-from openssi.cluster import configuration, node_sets, parallel_commands, remote_commands
-from openssi.cluster.remote_commands import UNREACHED, NodeResult
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import node_sets
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import UNREACHED, NodeResult
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, command_words, make_parser
 from openssi.core.errors import Error

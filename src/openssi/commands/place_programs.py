@@ -6,7 +6,8 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 
-from openssi.cluster import configuration, program_placer
+from openssi.cluster.config import configuration
+from openssi.cluster.loadlevel import program_placer
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 

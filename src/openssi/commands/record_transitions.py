@@ -11,8 +11,13 @@ import syslog
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import configuration, derived_files, failover_settings, kept_files, localboot, membership
-from openssi.cluster.membership import DOWN, UCLEANUP, UP, History
+from openssi.cluster.boot import localboot
+from openssi.cluster.config import configuration
+from openssi.cluster.etc import derived_files
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.membership import serf
+from openssi.cluster.membership.serf import DOWN, UCLEANUP, UP, History
+from openssi.cluster.nfsroot import kept_files
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files, run
@@ -36,7 +41,7 @@ def main(argv: Sequence[str]) -> int:
     if options.settled:
         settled.touch()
     # One at a time: a hook may take long, and the next call does the rest. After a move, the former init node may still be in one.
-    with files.lock_file(root / f"{membership.HISTORY}.lock"):
+    with files.lock_file(root / f"{serf.HISTORY}.lock"):
         (root / "run/ssi/record-due").unlink(missing_ok=True)  # member-event starts another one for the next change
         came_up = record_transitions(root, settled=settled.exists())
     renew_boot_devices(root, came_up)
@@ -68,13 +73,13 @@ def record_transitions(root: Path, *, settled: bool) -> list[int]:
     """Append the changes to the history, announce nodeup and nodedown, and run their hooks; return the nodes that came up."""
     cluster = configuration.load_cluster(root)
     numbers = {node.number for node in cluster.nodes}
-    members = {number: member for number, member in membership.read_members(root).items() if number in numbers}
+    members = {number: member for number, member in serf.read_members(root).items() if number in numbers}
     history = History(root)
-    for last in membership.latest_transitions(history.transitions).values():
+    for last in serf.latest_transitions(history.transitions).values():
         if last.new == UCLEANUP and last.node in numbers:  # the init node has failed meanwhile
             _clean_up(root, history, cluster, last)
     recorded = {number: recorded_state for number, recorded_state in history.states().items() if number in numbers}
-    changes = membership.state_changes(members, recorded, history.boots, settled=settled)
+    changes = serf.state_changes(members, recorded, history.boots, settled=settled)
     for number, old, new, cause in changes:
         _transition(root, history, cluster, number, old, new, cause)
     history.remember({n: member.boot for n, member in members.items() if member.boot and member.state != DOWN})
@@ -83,7 +88,7 @@ def record_transitions(root: Path, *, settled: bool) -> list[int]:
 
 
 def _came_up(old: str, new: str) -> bool:
-    return new == UP and old in (membership.NEVERUP, membership.COMINGUP, DOWN, UCLEANUP)
+    return new == UP and old in (serf.NEVERUP, serf.COMINGUP, DOWN, UCLEANUP)
 
 
 def _transition(
@@ -99,7 +104,7 @@ def _transition(
         _run_hooks(root, "nodeup", cluster, number, transition.id)
 
 
-def _clean_up(root: Path, history: History, cluster: configuration.Cluster, begin: membership.Transition) -> None:
+def _clean_up(root: Path, history: History, cluster: configuration.Cluster, begin: serf.Transition) -> None:
     _announce(root, "nodedown", cluster, begin.node, begin.cause)
     _run_hooks(root, "nodedown", cluster, begin.node, begin.id)
     history.append(begin.node, UCLEANUP, DOWN, begin.cause)

@@ -6,16 +6,12 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    first_node_plan,
-    moved_filesystems,
-    node_directories,
-    nodes,
-    service_address,
-)
-from openssi.cluster.changes import apply_changes
-from openssi.cluster.journal import Journal
+from openssi.cluster.config import configuration
+from openssi.cluster.etc.changes import apply_changes
+from openssi.cluster.etc.journal import Journal
+from openssi.cluster.ha import moved_filesystems
+from openssi.cluster.nfsroot import service_address
+from openssi.cluster.provision import first_node_plan, node_directories, nodes
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
@@ -52,9 +48,9 @@ def main(argv: Sequence[str]) -> int:
 def _finish_failover_off(root: Path) -> None:
     """Remove what root failover has left if the restart after ssi-failover off was interrupted."""
     if moved_filesystems.is_list_left_over(root):
-        from openssi.cluster import failover  # it loads all of mkinitrd, which a boot need not wait for
+        from openssi.cluster.failover import enable  # it loads all of mkinitrd, which a boot need not wait for
 
-        failover.finish_removal(root)
+        enable.finish_removal(root)
 
 
 def follow_card(root: Path) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from openssi.cluster import failover
+from openssi.cluster.failover import enable
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run
@@ -17,7 +17,7 @@ def _parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Make the boot images again if the layer was out of date."""
     _parser().parse_args(argv)
-    if not (names := failover.renew_layer(root_directory())):
+    if not (names := enable.renew_layer(root_directory())):
         return 0
     print(f"root failover: each member gets {names} when it restarts", flush=True)
     return run.run_interactive(["/usr/lib/openssi/renew-initrds"], has_input=False)

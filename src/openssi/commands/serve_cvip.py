@@ -6,7 +6,7 @@ import signal
 from collections.abc import Sequence
 from functools import partial
 
-from openssi.cluster import configuration
+from openssi.cluster.config import configuration
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.cvip.cvip_address import check_cvip

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, differences, node_sets
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import node_sets
+from openssi.cluster.provision import dry_runs
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
@@ -52,7 +54,7 @@ def main(argv: Sequence[str]) -> int:
         raise Error(str(problem)) from None
     if options.dry_run:
         before = port_weights.read_cvip_settings(root)
-        lines = differences.settings_difference(root, port_weights.FILE, before.with_rule(rule).text)
+        lines = dry_runs.settings_difference(root, port_weights.FILE, before.with_rule(rule).text)
         print("\n".join(lines or ["nothing changes"]))
         return 0
     with configuration.lock_cluster(root):

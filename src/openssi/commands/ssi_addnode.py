@@ -7,19 +7,13 @@ import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    clustertab,
-    configuration,
-    differences,
-    failover_members,
-    node_lists,
-    node_requests,
-    nodes,
-    obstacles,
-)
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.node_lists import ListedNode
-from openssi.cluster.node_requests import NodeRequest
+from openssi.cluster.checks import preflight
+from openssi.cluster.config import clustertab, configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.ha import failover_members
+from openssi.cluster.provision import dry_runs, node_lists, node_requests, nodes
+from openssi.cluster.provision.node_lists import ListedNode
+from openssi.cluster.provision.node_requests import NodeRequest
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
@@ -82,9 +76,9 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
             _print_code(request.nodename, request.mac, _read_codes(cluster))
     if options.dry_run:
         node = node_requests.check_request(cluster, request)
-        print("\n".join(differences.add_difference(cluster, {node: request.nodename})))
+        print("\n".join(dry_runs.add_difference(cluster, {node: request.nodename})))
         return 0
-    obstacles.require_free_addresses(cluster, [node_requests.check_request(cluster, request)])
+    preflight.require_free_addresses(cluster, [node_requests.check_request(cluster, request)])
     node = nodes.add_node(root, request, print)
     print(f"node {node.number} ({request.nodename}) is in the cluster: {node.mac} boots as {node.ip}")
     if node.initnode:
@@ -103,7 +97,7 @@ def _add_listed(cluster: Cluster, listed: Sequence[ListedNode], options: argpars
         if options.all_waiting or codes.get(node.mac):
             _print_code(name, node.mac, codes)
     if options.dry_run:
-        print("\n".join(differences.add_difference(cluster, names)))
+        print("\n".join(dry_runs.add_difference(cluster, names)))
         return 0
     if prompt.at_console() and not options.yes:
         console = Console()
@@ -112,7 +106,7 @@ def _add_listed(cluster: Cluster, listed: Sequence[ListedNode], options: argpars
         if not console.yes(f"Save {len(names)} nodes", default=True):
             print("not saved")
             return 1
-    obstacles.require_free_addresses(cluster, added)
+    preflight.require_free_addresses(cluster, added)
     for node in nodes.add_nodes(cluster.root, requests, print):
         print(f"node {node.number} ({names[node]}) is in the cluster: {node.mac} boots as {node.ip}")
     return 0

@@ -6,23 +6,15 @@ import argparse
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    clustertab,
-    configuration,
-    differences,
-    failover_members,
-    failover_settings,
-    failover_update,
-    localboot,
-    node_mentions,
-    node_requests,
-    nodes,
-    obstacles,
-    root_disk_boot,
-)
-from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.ending_nodes import require_down
+from openssi.cluster.boot import localboot, root_disk_boot
+from openssi.cluster.checks import preflight
+from openssi.cluster.config import clustertab, configuration
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.failover import failover_update
+from openssi.cluster.ha import failover_members, failover_settings
+from openssi.cluster.membership.ending_nodes import require_down
+from openssi.cluster.provision import dry_runs, node_mentions, node_requests, nodes
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
@@ -93,7 +85,7 @@ def _change(cluster: Cluster, options: argparse.Namespace) -> int:
     if changed.ip != node.ip and not options.force:
         # Nothing reaches the node at the new address before it has booted with it.
         require_down(cluster, node, print)
-        obstacles.require_free_addresses(cluster, [changed])
+        preflight.require_free_addresses(cluster, [changed])
     if update and not changed.initnode:
         failover_update.apply_failover_update(update, print, print_warning)
     if changed != node or options.nodename:
@@ -165,7 +157,7 @@ def _changed_node(cluster: Cluster, node: Node, device: str | None, options: arg
 def _difference(cluster: Cluster, node: Node, changed: Node, options: argparse.Namespace) -> list[str]:
     lines = []
     if changed != node or options.nodename:
-        lines = differences.change_difference(cluster, changed, options.nodename)
+        lines = dry_runs.change_difference(cluster, changed, options.nodename)
     if options.device and options.device != "none" and localboot.has_boot_device(cluster, changed):
         lines.append(f"! node {node.number}: kernels, initrds and GRUB onto {options.device}")
     return lines

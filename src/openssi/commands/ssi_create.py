@@ -9,22 +9,15 @@ import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    answers,
-    blocks,
-    clustertab,
-    configuration,
-    differences,
-    failover_settings,
-    first_node,
-    first_node_plan,
-    interfaces,
-    obstacles,
-)
-from openssi.cluster.answers import Answers, CheckedAnswers
-from openssi.cluster.interfaces import Interface
-from openssi.cluster.journal import Journal
-from openssi.cluster.root_disk_boot import require_own_network
+from openssi.cluster.boot.root_disk_boot import require_own_network
+from openssi.cluster.checks import preflight
+from openssi.cluster.config import clustertab, configuration, interfaces
+from openssi.cluster.config.interfaces import Interface
+from openssi.cluster.etc import blocks
+from openssi.cluster.etc.journal import Journal
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.provision import answers, dry_runs, first_node, first_node_plan
+from openssi.cluster.provision.answers import Answers, CheckedAnswers
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run
@@ -52,8 +45,8 @@ def main(argv: Sequence[str]) -> int:
     replies = answers.merge_answers(Answers(kernel_arguments=_inherited_arguments(root)), replies)
     complete = answers.check_answers(replies, list_cards(), _resolved(root, replies))
     _require_same_engine(root, complete)
-    problems = obstacles.find_obstacles(complete) if root == Path("/") else []
-    print(*obstacles.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
+    problems = preflight.find_obstacles(complete) if root == Path("/") else []
+    print(*preflight.require_no_obstacle(problems), sep="\n", end="\n" if problems else "")
     if options.check:
         first_node_plan.plan_first_node(root, complete, Journal(root))
         print(*first_node.summary_lines(complete), sep="\n")
@@ -246,7 +239,7 @@ def _show(root: Path, complete: CheckedAnswers) -> int:
     for line in first_node.summary_lines(complete):
         print(line)
     changes = first_node_plan.plan_first_node(root, complete, Journal(root))
-    print(*differences.changes_difference(root, changes), sep="\n")
+    print(*dry_runs.changes_difference(root, changes), sep="\n")
     print(*first_node.firewall_lines(complete.nic.name), sep="\n")
     return 0
 

@@ -8,26 +8,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from openssi.cluster import (
-    configuration,
-    engine_votes,
-    failover,
-    failover_engine,
-    failover_members,
-    failover_settings,
-    failover_state,
-    failover_update,
-    fence_trial,
-    localboot,
-    moved_filesystems,
-    remote_commands,
-    root_conversion,
-    root_copies,
-    root_disk_boot,
-    witness_keys,
-)
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.failover_settings import FailoverSettings
+from openssi.cluster.boot import localboot, root_disk_boot
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.failover import drbd, drbd_metadata, enable, failover_state, failover_update, fence_trial
+from openssi.cluster.ha import failover_members, failover_settings, moved_filesystems, pacemaker, qdevice, quorum
+from openssi.cluster.ha.failover_settings import FailoverSettings
+from openssi.cluster.remote import remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run
@@ -37,7 +24,7 @@ from openssi.core.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test", "discard")
-_CONVERSIONS = {"convert": root_conversion.convert_root, "unconvert": root_conversion.unconvert_root}
+_CONVERSIONS = {"convert": drbd_metadata.convert_root, "unconvert": drbd_metadata.unconvert_root}
 
 
 def _parser() -> Parser:
@@ -133,9 +120,7 @@ def _answer(cluster: Cluster, options: argparse.Namespace) -> int:
     if options.action == "on":
         return _switch_on(cluster, settings, options)
     if options.action == "takeover":
-        print(
-            failover_engine.confirm_switched_off(root, cluster.find(options.switched_off).number, dry=options.dry_run)
-        )
+        print(pacemaker.confirm_switched_off(root, cluster.find(options.switched_off).number, dry=options.dry_run))
         return 0
     # After off, the engine serves the root until the restart.
     if options.action in ("move", "standby", "unstandby") and (settings or failover_settings.is_member(root)):
@@ -161,7 +146,7 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
                 raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
             _require_layer(cluster)
-            engine_votes.require_majority_without(cluster.root, [node.number], "ssi-failover")
+            quorum.require_majority_without(cluster.root, [node.number], "ssi-failover")
             print(fence_trial.try_engine_fence(cluster, node.number, print_warning, dry=options.dry_run))
             return 0
     return _print_state(cluster, settings, as_json=options.json)
@@ -189,19 +174,19 @@ def _place_root(cluster: Cluster, settings: FailoverSettings | None, options: ar
     if settings and settings.copies and (move or (standby and node == cluster.init_node)):
         _require_other_copy(cluster)
     if node is None or move:
-        print(failover_engine.move_root(cluster.root_capable, node, dry=options.dry_run))
+        print(pacemaker.move_root(cluster.root_capable, node, dry=options.dry_run))
     else:
-        print(failover_engine.set_standby(cluster.root_capable, node, standby, dry=options.dry_run))
+        print(pacemaker.set_standby(cluster.root_capable, node, standby, dry=options.dry_run))
     if not options.dry_run:
         sys.stdout.flush()
-        for line in failover_engine.await_former_init_node(cluster.root):
+        for line in pacemaker.await_former_init_node(cluster.root):
             print_warning(line)
     return 0
 
 
 def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> int:
     number = cluster.find(options.node).number
-    loss = root_copies.describe_discard(settings, number)
+    loss = drbd.describe_discard(settings, number)
     if options.dry_run:
         print(f"would be: {loss}")
         return 0
@@ -217,13 +202,13 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
                 f"/{failover_settings.SETTINGS}: has changed meanwhile, so nothing is discarded",
                 hint=f"run it again: ssi-failover discard {number}",
             )
-        root_copies.discard_copies(cluster, number)
+        drbd.discard_copies(cluster, number)
     print(f"DRBD fills the copy on node {number} again; ssi-failover says how far it is")
     return 0
 
 
 def _require_other_copy(cluster: Cluster) -> None:
-    if other := root_copies.query_other_copy(cluster.init_node.number):
+    if other := drbd.query_other_copy(cluster.init_node.number):
         raise Error(f"the other copy of the root cannot be served: {other}", hint="see README.drbd")
 
 
@@ -260,7 +245,7 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
         cluster.require_root_failover("on")
         if failover_settings.is_member(cluster.root):
             raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
-    settings = present or FailoverSettings(failover.find_root_device())
+    settings = present or FailoverSettings(enable.find_root_device())
     if options.witness:
         settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))
     if options.witness_host:
@@ -270,7 +255,7 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
             raise Error("--reserve-disk: expected a shared disk, but each node has a copy", hint="see README.drbd")
         settings = replace(settings, reserve_disk=True)
     if options.copy:
-        settings = root_copies.find_copies(cluster, settings, options.copy)
+        settings = drbd.find_copies(cluster, settings, options.copy)
     try:
         _carry_out(cluster, settings, options)
     except BaseException:
@@ -283,7 +268,7 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
                 f"node {first.number}: start it from the root's disk: {first.bootdev} may have the engine and its keys"
             )
         elif present is None and not options.dry_run:
-            root_conversion.wipe_metadata(cluster)
+            drbd_metadata.wipe_metadata(cluster)
         raise
     return 0
 
@@ -295,19 +280,19 @@ def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.N
         cluster, settings, print_warning, dry=dry, new_copies=bool(options.copy)
     )
     for line in (
-        *failover.list_lost_mounts(cluster),
-        *failover.list_shared_swap(cluster.root),
-        *failover.list_lost_services(cluster.root),
+        *enable.list_lost_mounts(cluster),
+        *enable.list_shared_swap(cluster.root),
+        *enable.list_lost_services(cluster.root),
         *_list_missing_cards(cluster),
     ):
         print_warning(line)
     if options.witness_host:
-        print(witness_keys.fetch_witness_keys(cluster.root, settings.witness_host, print_warning, dry=dry))
+        print(qdevice.fetch_witness_keys(cluster.root, settings.witness_host, print_warning, dry=dry))
     if dry:
         print(update.line)
         return
     if options.copy:
-        root_copies.prepare_copies(cluster, settings, options.copy)
+        drbd.prepare_copies(cluster, settings, options.copy)
     failover_update.apply_failover_update(update, print, print_warning)
 
 
@@ -348,12 +333,12 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
 def _remove(cluster: Cluster) -> localboot.DeviceUpdates:
     members = {node.number for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)}
     with configuration.lock_cluster(cluster.root):
-        failover.remove_configuration(cluster.root)
+        enable.remove_configuration(cluster.root)
     # While the engine serves the root, it may move, and its disk must not start a machine: ssi-shutdown does the rest.
     if not failover_settings.is_member(cluster.root):
-        failover.finish_removal(cluster.root)
+        enable.finish_removal(cluster.root)
     devices = localboot.update_boot_devices(cluster)
-    root_conversion.wipe_metadata(cluster)
+    drbd_metadata.wipe_metadata(cluster)
     failover_update.sync_members_images(cluster.root, print_warning)
     print("\n".join(devices.lines))  # not before: the terminal may be gone
     for number in sorted(members.intersection(devices.absent)):

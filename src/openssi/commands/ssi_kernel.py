@@ -7,18 +7,14 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 
-from openssi.cluster import (
-    boot_services,
-    configuration,
-    derived_files,
-    differences,
-    failover_settings,
-    kernel_choice,
-    localboot,
-    node_sets,
-)
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.kernel_choice import KernelChoice, KernelChoices, KernelSettings
+from openssi.cluster.boot import boot_services, kernel_choice, localboot
+from openssi.cluster.boot.kernel_choice import KernelChoice, KernelChoices, KernelSettings
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.etc import derived_files
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.membership import node_sets
+from openssi.cluster.provision import dry_runs
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
@@ -54,7 +50,7 @@ def main(argv: Sequence[str]) -> int:
         return 0
     if options.dry_run:
         cluster = configuration.load_cluster(root)
-        lines = differences.boot_difference(cluster, _changed_settings(cluster, options))
+        lines = dry_runs.boot_difference(cluster, _changed_settings(cluster, options))
         print("\n".join([*lines, *localboot.list_device_updates(cluster)] if lines else ["nothing changes"]))
         return 0
     moved: list[str] = []

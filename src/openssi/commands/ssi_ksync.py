@@ -7,8 +7,11 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from openssi.cluster import boot_services, configuration, differences, failover, kernel_choice, localboot
-from openssi.cluster.failover_settings import LAYER
+from openssi.cluster.boot import boot_services, kernel_choice, localboot
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable
+from openssi.cluster.ha.failover_settings import LAYER
+from openssi.cluster.provision import dry_runs
 from openssi.commands import mkinitrd, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
@@ -48,8 +51,8 @@ def main(argv: Sequence[str]) -> int:
         settings = kernel_choice.current_settings(cluster, kernel_images.find_kernel_images(root))
         changes = boot_services.compare_boot_server(cluster, settings)
         lines = [
-            *differences.changes_difference(root, kernel_choice.settings_changes(root, settings)),
-            *differences.boot_lines(changes),
+            *dry_runs.changes_difference(root, kernel_choice.settings_changes(root, settings)),
+            *dry_runs.boot_lines(changes),
             *localboot.list_device_updates(cluster),
         ]
         _report(warnings, changes, lines or ["nothing changes"], as_json=options.json)
@@ -75,7 +78,7 @@ def main(argv: Sequence[str]) -> int:
 def _renew_layer(root: Path, *, dry: bool) -> list[str]:
     """Return a warning if the HA layer of root failover stays out of date; the other nodes' images do not wait for it."""
     try:
-        names = failover.renew_layer(root, dry=dry)
+        names = enable.renew_layer(root, dry=dry)
     except Error as problem:
         return [f"/{LAYER}: not renewed: {problem}"]
     return [f"/{LAYER}: out of date ({names}); run ssi-ksync --build"] if names and dry else []

@@ -5,19 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    differences,
-    failover_members,
-    failover_settings,
-    failover_update,
-    node_sets,
-    nodes,
-    placement,
-)
-from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.ending_nodes import require_down
+from openssi.cluster.config import configuration
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.failover import failover_update
+from openssi.cluster.ha import failover_members, failover_settings
+from openssi.cluster.loadlevel import placement
+from openssi.cluster.membership import node_sets
+from openssi.cluster.membership.ending_nodes import require_down
+from openssi.cluster.provision import dry_runs, nodes
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
@@ -48,7 +44,7 @@ def main(argv: Sequence[str]) -> int:
         if update := _plan_update(cluster, targets, dry=True):
             print(update.line)
         for node in targets:
-            print("\n".join(differences.remove_difference(cluster, node.number)))
+            print("\n".join(dry_runs.remove_difference(cluster, node.number)))
         return 0
     if prompt.at_console() and not options.yes:
         _require_removable(cluster, targets, force=options.force)

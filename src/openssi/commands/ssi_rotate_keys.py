@@ -5,7 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from openssi.cluster import agent_key, configuration, derived_files, host_keys, node_sets, remote_commands
+from openssi.cluster.config import configuration
+from openssi.cluster.etc import derived_files
+from openssi.cluster.keys import agent_key, host_keys
+from openssi.cluster.membership import node_sets
+from openssi.cluster.remote import remote_commands
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run

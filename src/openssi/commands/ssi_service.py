@@ -7,16 +7,11 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    differences,
-    failover_settings,
-    membership,
-    node_sets,
-    parallel_commands,
-    remote_commands,
-    services,
-)
+from openssi.cluster.config import configuration, services
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.membership import node_sets, serf
+from openssi.cluster.provision import dry_runs
+from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run
@@ -94,7 +89,7 @@ def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: boo
     if dry_run:
         before = port_weights.read_cvip_settings(root)
         after = before.with_drained(numbers, drained=drained)
-        print("\n".join(differences.settings_difference(root, port_weights.FILE, after.text) or ["nothing changes"]))
+        print("\n".join(dry_runs.settings_difference(root, port_weights.FILE, after.text) or ["nothing changes"]))
         return 0
     with configuration.lock_cluster(root):
         settings = port_weights.read_cvip_settings(root)
@@ -166,7 +161,7 @@ def _list_rules(root: Path, only: str | None, *, as_json: bool) -> int:
 def service_actions(root: Path, name: str, rule: services.ServiceRule | None) -> list[tuple[int, str]]:
     """Return for each node that is up its number and ``stop`` or ``start``, all stops first; Error when no node is up."""
     living_numbers = node_sets.living_nodes(configuration.load_cluster(root))
-    members = membership.read_members(root)
+    members = serf.read_members(root)
     if not living_numbers:
         raise Error("no node is up", hint="cluster -v")
     actions = []
@@ -215,7 +210,7 @@ def _warn_of_missing_unit(root: Path, name: str, scope: str | None) -> None:
 
 def _warn_of_running_unit(root: Path, name: str, rule: services.ServiceRule | None) -> None:
     """Print a warning if the unit is active on nodes that lose it: one that boots before them starts it beside them."""
-    has_membership = configuration.cluster_exists(root) and (root / membership.MEMBERS).exists()
+    has_membership = configuration.cluster_exists(root) and (root / serf.MEMBERS).exists()
     if not has_membership or not node_sets.living_nodes(configuration.load_cluster(root)):
         return
     losing = [number for number, verb in service_actions(root, name, rule) if verb == "stop"]

@@ -9,24 +9,14 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    ending_nodes,
-    engine_votes,
-    failover,
-    failover_engine,
-    failover_members,
-    failover_settings,
-    failover_update,
-    localboot,
-    membership,
-    node_sets,
-    parallel_commands,
-    remote_commands,
-    root_disk_boot,
-)
-from openssi.cluster.cluster_view import acting_init_node
-from openssi.cluster.membership import DOWN, GOINGDOWN, SHUTDOWN, UP
+from openssi.cluster.boot import localboot, root_disk_boot
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable, failover_update
+from openssi.cluster.ha import failover_members, failover_settings, pacemaker, quorum
+from openssi.cluster.membership import ending_nodes, node_sets, serf
+from openssi.cluster.membership.cluster_view import acting_init_node
+from openssi.cluster.membership.serf import DOWN, GOINGDOWN, SHUTDOWN, UP
+from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
@@ -115,7 +105,7 @@ def main(argv: Sequence[str]) -> int:
         return 0
     force = options.force or has_engine
     if has_engine:
-        for line in failover_engine.end_takeovers(living_numbers):
+        for line in pacemaker.end_takeovers(living_numbers):
             print_warning(line)
         if off:
             root_disk_boot.put_grub_back(root)  # at once: the power may fail
@@ -127,7 +117,7 @@ def main(argv: Sequence[str]) -> int:
                 ending |= ending_nodes.list_ending_nodes(root)
             _wait_for_kernels(cluster, ending - {first}, end, force=True)
             if off:
-                failover.finish_removal(root)
+                enable.finish_removal(root)
         _step(root, step, verb, first, limit=options.timeout, force=force, rolling=False)
     if options.halt and [first] not in steps:
         _wait_for_kernels(cluster, set(targets) - {first}, end, force=force)
@@ -178,13 +168,13 @@ def _check_plan(
     root = cluster.root
     if [first] not in steps:
         if failover_settings.is_member(root):
-            engine_votes.require_majority_without(root, steps[0], _FORCE_HINT)
-    elif not failover_engine.have_takeovers_ended():
+            quorum.require_majority_without(root, steps[0], _FORCE_HINT)
+    elif not pacemaker.have_takeovers_ended():
         if options.reboot:
             failover_members.require_members_for_start(cluster, living)
             _require_boot_devices(cluster, living, first)
         if failover_settings.is_member(root):
-            engine_votes.require_voters_among(root, living, options.timeout)
+            quorum.require_voters_among(root, living, options.timeout)
 
 
 def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int], first: int) -> None:
@@ -332,7 +322,7 @@ def _step(
             raise Error(f"node {refusals[0].number}: systemctl {verb}: exit status {refusals[0].status}: {text}")
         if own in numbers:
             return  # this process goes with its node
-        _wait(root, numbers, lambda word: word in (DOWN, membership.UCLEANUP), limit, "down", started)
+        _wait(root, numbers, lambda word: word in (DOWN, serf.UCLEANUP), limit, "down", started)
     except Error as problem:
         if not force or own in numbers:
             raise
@@ -361,7 +351,7 @@ def _wait(
     root: Path, numbers: list[int], reached: Callable[[str], bool], seconds: float, word: str, started: float
 ) -> None:
     while True:
-        members = membership.read_members(root)
+        members = serf.read_members(root)
         late_numbers = [n for n in numbers if not reached(members[n].state if n in members else DOWN)]
         if not late_numbers:
             return

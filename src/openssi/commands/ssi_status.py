@@ -10,21 +10,18 @@ from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    failover_settings,
-    health,
-    kernel_choice,
-    localboot,
-    remote_commands,
-    service_address,
-)
-from openssi.cluster.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.configuration import Cluster, is_init_node, this_node_number
-from openssi.cluster.health import Problem
-from openssi.cluster.load_figures import Load
-from openssi.cluster.membership import DOWN, LIVING, NEVERUP, UP
-from openssi.cluster.remote_commands import format_ranges
+from openssi.cluster.boot import kernel_choice, localboot
+from openssi.cluster.checks import health
+from openssi.cluster.checks.health import Problem
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster, is_init_node, this_node_number
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.membership.cluster_view import ClusterView, observe_cluster
+from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.membership.serf import DOWN, LIVING, NEVERUP, UP
+from openssi.cluster.nfsroot import service_address
+from openssi.cluster.remote import remote_commands
+from openssi.cluster.remote.remote_commands import format_ranges
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error

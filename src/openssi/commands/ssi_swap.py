@@ -8,12 +8,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from openssi.cluster import clustertab, configuration, fstab, remote_commands
-from openssi.cluster.derived_files import read_text_or_empty
+from openssi.cluster.config import clustertab, configuration, fstab
+from openssi.cluster.remote import remote_commands
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files, prompt, run
 from openssi.core.errors import Error
+from openssi.core.files import read_text_or_empty
 from openssi.core.prompt import Console
 from openssi.core.unified_diff import text_difference
 

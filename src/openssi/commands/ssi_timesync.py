@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from openssi.cluster import configuration, node_sets, parallel_commands
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import node_sets
+from openssi.cluster.remote import parallel_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 

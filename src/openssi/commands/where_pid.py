@@ -7,8 +7,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from openssi.cluster import configuration, node_sets, parallel_commands
-from openssi.cluster.cluster_view import acting_init_node
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import node_sets
+from openssi.cluster.membership.cluster_view import acting_init_node
+from openssi.cluster.remote import parallel_commands
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error

@@ -23,6 +23,14 @@ _LEFT_OVER = re.compile(r"^[.#]|~$|\.(dpkg|ucf)-[a-z]+$|\.(bak|orig|rej|swp)$") 
 _TEMPORARY = re.compile(r"\.(.+)\.(?:[a-z0-9_]{8}|[0-9]+\.[0-9]+)", re.DOTALL)
 
 
+def read_text_or_empty(path: Path) -> str:
+    """Return the text of the file ``path`` with undecodable bytes as surrogates; "" when there is no file."""
+    try:
+        return path.read_bytes().decode(errors="surrogateescape")
+    except FileNotFoundError:
+        return ""
+
+
 def path_below(top: Path, path: str) -> Path:
     """Return ``top / path`` for a path that comes from outside; raises Error if it could lead out of ``top``.
 

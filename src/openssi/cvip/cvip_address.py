@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from openssi.cluster.configuration import SETTINGS, Cluster
-from openssi.cluster.service_address import address_command
+from openssi.cluster.config.configuration import SETTINGS, Cluster
+from openssi.cluster.nfsroot.service_address import address_command
 from openssi.core.errors import Error
 from openssi.core.network_links import NetworkLink
 

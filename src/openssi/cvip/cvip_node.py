@@ -10,8 +10,10 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 
-from openssi.cluster import configuration, load_figures, membership, service_address
-from openssi.cluster.node_datagrams import NodeDatagrams
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import load_figures, serf
+from openssi.cluster.membership.node_datagrams import NodeDatagrams
+from openssi.cluster.nfsroot import service_address
 from openssi.core import files, listen_events, run
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import first_client_port
@@ -39,7 +41,7 @@ class CvipNode:
         self._cluster = FollowedFile(root / configuration.INITNODE, self._read_cluster, cluster, say)
         self._settings = FollowedFile(root / port_weights.FILE, self._read_settings, _last_settings(root), say)
         self._members = FollowedFile(
-            root / membership.MEMBERS, partial(membership.read_members, root), dict[int, membership.Member](), say
+            root / serf.MEMBERS, partial(serf.read_members, root), dict[int, serf.Member](), say
         )
         self._reports = open_ports.PortReports(number)
         self._settings_seen = 0
@@ -156,11 +158,9 @@ class CvipNode:
         living_reports = {
             node.number: reports[node.number]
             for node in cluster.nodes
-            if node.number in reports and states.get(node.number) != membership.DOWN
+            if node.number in reports and states.get(node.number) != serf.DOWN
         }
-        leaving = [
-            number for number in living_reports if states.get(number) in (membership.SHUTDOWN, membership.GOINGDOWN)
-        ]
+        leaving = [number for number in living_reports if states.get(number) in (serf.SHUTDOWN, serf.GOINGDOWN)]
         silent = [node.number for node in cluster.nodes if node.ip in self._silent]
         settings = self._settings.content
         loads = load_figures.read_loads(self._root) if any(rule.by_load for rule in settings.ports) else {}
@@ -176,7 +176,7 @@ class CvipNode:
         ready = self._director != self._number or self._has_heard_all(states, living_reports)
         if ready and now >= self._director_due:
             try:
-                self._direct(cluster, present, [number for number, word in states.items() if word == membership.DOWN])
+                self._direct(cluster, present, [number for number, word in states.items() if word == serf.DOWN])
             except Error as problem:
                 self._say(str(problem))
                 self._director_due = now + _RELOAD_S
@@ -191,7 +191,7 @@ class CvipNode:
         """
         if time.monotonic() >= self._silence_counts:
             return True
-        return bool(states) and all(number in living for number, word in states.items() if word == membership.UP)
+        return bool(states) and all(number in living for number, word in states.items() if word == serf.UP)
 
     def _direct(self, cluster: configuration.Cluster, present: cvip_state.CvipState, dead: Collection[int]) -> None:
         """On the director make the kernel's table follow the pools; on a node that was the director remove it."""

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from openssi.cluster.configuration import SETTINGS, Cluster, load_cluster
-from openssi.cluster.load_figures import Load
+from openssi.cluster.config.configuration import SETTINGS, Cluster, load_cluster
+from openssi.cluster.membership.load_figures import Load
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
 from openssi.cvip.open_ports import OpenPorts

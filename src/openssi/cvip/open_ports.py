@@ -11,7 +11,7 @@ import json
 import time
 from collections.abc import Collection
 
-from openssi.cluster.node_datagrams import NodeDatagrams
+from openssi.cluster.membership.node_datagrams import NodeDatagrams
 from openssi.core.listening_sockets import PROTOCOLS, Port
 
 PERIOD_S = 1.0

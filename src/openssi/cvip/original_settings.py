@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from openssi.cluster.configuration import SETTINGS
+from openssi.cluster.config.configuration import SETTINGS
 
 FILE = "etc/cvip.conf"
 _ADDRESS = re.compile(r"<ip_addr>\s*([\d.]+)\s*</ip_addr>")

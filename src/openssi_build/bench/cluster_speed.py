@@ -13,11 +13,15 @@ from contextlib import contextmanager
 from ipaddress import IPv4Interface
 from pathlib import Path
 
-from openssi.cluster import answers, configuration, derived_files, first_node, load_figures, nodes, parallel_commands
-from openssi.cluster.answers import Answers
-from openssi.cluster.clustertab import Node
-from openssi.cluster.interfaces import Interface
-from openssi.cluster.load_figures import Load
+from openssi.cluster.config import configuration
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.interfaces import Interface
+from openssi.cluster.etc import derived_files
+from openssi.cluster.membership import load_figures
+from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.provision import answers, first_node, nodes
+from openssi.cluster.provision.answers import Answers
+from openssi.cluster.remote import parallel_commands
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.platforms import host_architecture

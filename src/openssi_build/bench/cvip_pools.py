@@ -16,7 +16,8 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from openssi.cluster import configuration, membership
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import serf
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
@@ -46,7 +47,7 @@ def _set_link(state: str) -> None:
 
 def _bring_back() -> None:
     """Let the membership give node 3 up before it returns: to one that was only silent the director gives more time from then on."""
-    path = _DIRECTOR / membership.MEMBERS
+    path = _DIRECTOR / serf.MEMBERS
     living = path.read_text()
     files.write_file(path, '"failed"'.join(living.rsplit('"alive"', 1)))
     while (state := cvip_state.read_cvip_state(_DIRECTOR)) and 3 in state.pools[_STEADY]:

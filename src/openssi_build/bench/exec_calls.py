@@ -19,8 +19,9 @@ import sys
 import time
 from pathlib import Path
 
-from openssi.cluster import load_figures, placement, program_placer
-from openssi.cluster.load_figures import Load
+from openssi.cluster.loadlevel import placement, program_placer
+from openssi.cluster.membership import load_figures
+from openssi.cluster.membership.load_figures import Load
 from openssi.core import run
 
 _BENCH = Path(__file__).parent

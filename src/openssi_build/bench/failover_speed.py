@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster import failover
-from openssi.cluster.failover_settings import Copy, FailoverSettings
+from openssi.cluster.failover import enable
+from openssi.cluster.ha.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
 from openssi.initrd import codecs
 from openssi_build.bench.measure import PATIENCE_S, BenchRow, print_rows
@@ -87,7 +87,7 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     drivers = [*disk_array.prepare_login(directory / "root")] if profile.reserve_disk else []
     if profile.copies:
         disks = mirrored_disks.make_mirrored_disks(debian, directory, disk)
-        drivers = [failover.MIRROR_DRIVER]
+        drivers = [enable.MIRROR_DRIVER]
     boards = ""
     if profile.board:
         boards = stack.enter_context(PowerSwitch(lab.machines)).install(directory / "root", disks)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster import clustertab
+from openssi.cluster.config import clustertab
 from openssi.core.errors import Error
 from openssi.netboot import media
 from openssi.netboot.serial_console import FIRST_PORT, SerialConsole, find_serial_console

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
-from openssi.cluster import clustertab
+from openssi.cluster.config import clustertab
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.network_links import NetworkLink, list_links

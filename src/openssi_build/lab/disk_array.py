@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster import disk_login
+from openssi.cluster.ha import iscsi
 from openssi.core import files
 from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SmallMembers
@@ -44,7 +44,7 @@ while sleep 1000; do :; done
 
 def prepare_login(root: Path) -> tuple[str, ...]:
     """Let members with the tree ``root`` log in to the array, and return the drivers that they and the array need."""
-    files.write_file(root / disk_login.LOGIN, _LOGIN, mode=0o600)
+    files.write_file(root / iscsi.LOGIN, _LOGIN, mode=0o600)
     return _DRIVERS
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster.failover_settings import INTERNAL, Copy
+from openssi.cluster.ha.failover_settings import INTERNAL, Copy
 from openssi.core.boot_record import LINUX, pack_boot_record
 from openssi_build.lab.small_members import FURTHER, MIB, SIZE_MIB
 from openssi_build.upstream import chroot

@@ -7,18 +7,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from openssi.cluster import (
-    configuration,
-    derived_files,
-    failover,
-    failover_settings,
-    fstab,
-    moved_filesystems,
-    power_control,
-)
-from openssi.cluster.clustertab import Node
-from openssi.cluster.failover_settings import FailoverSettings
-from openssi.cluster.fstab import FstabEntry
+from openssi.cluster.config import configuration, fstab
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.fstab import FstabEntry
+from openssi.cluster.etc import derived_files
+from openssi.cluster.failover import enable
+from openssi.cluster.ha import bmc, failover_settings, moved_filesystems
+from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import files, run
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
@@ -239,16 +234,16 @@ def make_members(
     image_settings = InitrdSettings("test", drivers=(*drivers, *more_drivers), firmware=())
     inputs, _ = initrd_images.fetch_initrd_inputs(project, image_settings, kernel)
     top = lab.directory / "root"
-    files.write_file(top / power_control.BOARDS, boards, mode=0o600)
+    files.write_file(top / bmc.BOARDS, boards, mode=0o600)
     cluster = configuration.load_cluster(top)
     texts = failover_settings.engine_files(cluster, settings, project.sources / "failover/templates")
     outside = bool(boards or settings.witness_host)
     if outside:
         texts["lib/openssi/hooks/before-root/card"] = _CARD
     layer, key, image = (lab.directory / name for name in ("layer.img", "key.img", "initrd.img"))
-    programs = failover.list_programs(top, settings)
+    programs = enable.list_programs(top, settings)
     layer.write_bytes(failover_layer.pack_layer(debian, texts, project.sources / "failover", programs))
-    key.write_bytes(failover.pack_secrets(top))
+    key.write_bytes(enable.pack_secrets(top))
     inputs = inputs._replace(overlays=(layer, key))
     image.write_bytes(assembly.pack_initrd(inputs, assembly.plan_initrd(inputs)))
     return SmallMembers(lab, kernel.vmlinuz, image, disks, [node.number for node in cluster.nodes], outside)

@@ -6,7 +6,7 @@ import re
 import shutil
 from pathlib import Path
 
-from openssi.cluster.witness_keys import WITNESS_KEYS
+from openssi.cluster.ha.qdevice import WITNESS_KEYS
 from openssi.core import run
 from openssi_build.upstream.chroot import Chroot
 

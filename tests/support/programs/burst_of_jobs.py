@@ -15,7 +15,8 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster import load_figures, placement, program_placer
+from openssi.cluster.loadlevel import placement, program_placer
+from openssi.cluster.membership import load_figures
 
 SPAWN = "import os\nfor _ in range({}): os.posix_spawn('./job', ['job'], os.environ); {}"
 STARTERS = {

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from openssi.cluster import stay_tokens
+from openssi.cluster.loadlevel import stay_tokens
 
 WORDS = ["where", "a b", "it's"]
 WHERE = "/srv/work/where"

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from openssi.cluster.witness_keys import fetch_witness_keys
+from openssi.cluster.ha.qdevice import fetch_witness_keys
 from openssi.core.errors import Error
 
 try:

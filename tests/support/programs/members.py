@@ -20,7 +20,8 @@ sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).res
 
 from support.waiting import eventually, exit_status  # noqa: E402
 
-from openssi.cluster import agent_key, configuration  # noqa: E402
+from openssi.cluster.config import configuration  # noqa: E402
+from openssi.cluster.keys import agent_key  # noqa: E402
 from openssi.core import files, run  # noqa: E402
 from openssi_build.bench.serf_agents import AgentRoom, agent_address  # noqa: E402
 

@@ -6,7 +6,7 @@ import pytest
 from support.node_scripts import NODE, as_node, make_node_tree, script
 from support.tools import ROOT
 
-from openssi.cluster import services
+from openssi.cluster.config import services
 
 GENERATOR = NODE / "usr/lib/systemd/system-generators/openssi-generator"
 

@@ -11,9 +11,9 @@ import pytest
 from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import localboot
-from openssi.cluster.clustertab import Node
-from openssi.cluster.configuration import Cluster, ClusterSettings
+from openssi.cluster.boot import localboot
+from openssi.cluster.config.clustertab import Node
+from openssi.cluster.config.configuration import Cluster, ClusterSettings
 from openssi.core.platforms import ARCHITECTURES
 from openssi.netboot.kernel_images import KernelImage
 

@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from openssi.cluster import membership
-from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, UCLEANUP, UP, History, Member
+from openssi.cluster.membership import serf
+from openssi.cluster.membership.serf import COMINGUP, DOWN, GOINGDOWN, NEVERUP, UCLEANUP, UP, History, Member
 from openssi.commands import cluster, record_transitions
 from openssi.core.errors import Error
 
 
-def serf(*members: tuple[int, str, str, str]) -> str:
+def serf_report(*members: tuple[int, str, str, str]) -> str:
     """Return serf's report of (number, status, state tag, boot id)."""
     return json.dumps(
         {
@@ -50,10 +50,10 @@ def tree(tmp_path: Path) -> Path:
 
 def see(root: Path, *members: tuple[int, str, str, str], settled: bool = False) -> list[tuple[int, str, str]]:
     """Let the agent see ``members``; return the transitions that were recorded."""
-    before = len(membership.read_history(root))
-    (root / membership.MEMBERS).write_text(serf(*members))
+    before = len(serf.read_history(root))
+    (root / serf.MEMBERS).write_text(serf_report(*members))
     record_transitions.record_transitions(root, settled=settled)
-    return [(transition.node, transition.old, transition.new) for transition in membership.read_history(root)[before:]]
+    return [(transition.node, transition.old, transition.new) for transition in serf.read_history(root)[before:]]
 
 
 def console(root: Path) -> str:
@@ -61,8 +61,8 @@ def console(root: Path) -> str:
 
 
 def test_the_words_are_openssi_s() -> None:
-    seen = membership.parse_members(
-        serf((1, "alive", "UP", ""), (2, "alive", "COMINGUP", ""), (3, "failed", "UP", ""), (4, "left", "UP", ""),
+    seen = serf.parse_members(
+        serf_report((1, "alive", "UP", ""), (2, "alive", "COMINGUP", ""), (3, "failed", "UP", ""), (4, "left", "UP", ""),
              (5, "leaving", "UP", ""), (6, "alive", "nonsense", ""))
     )  # fmt: skip
     assert [member.state for member in seen.values()] == [UP, COMINGUP, DOWN, DOWN, GOINGDOWN, UP]
@@ -70,10 +70,10 @@ def test_the_words_are_openssi_s() -> None:
 
 
 def test_a_lost_init_node_is_an_ordinary_one_as_soon_as_another_has_the_root() -> None:
-    report = serf((1, "failed", "UP", ""), (2, "alive", "UP", ""))
-    assert [member.role for member in membership.parse_members(report).values()] == ["init", "node"]
+    report = serf_report((1, "failed", "UP", ""), (2, "alive", "UP", ""))
+    assert [member.role for member in serf.parse_members(report).values()] == ["init", "node"]
     taken = report.replace('"node": "2", "role": "node"', '"node": "2", "role": "init"')
-    assert [member.role for member in membership.parse_members(taken).values()] == ["node", "init"]
+    assert [member.role for member in serf.parse_members(taken).values()] == ["node", "init"]
 
 
 def test_a_node_comes_up_and_goes(tree: Path) -> None:
@@ -91,7 +91,7 @@ def test_a_node_comes_up_and_goes(tree: Path) -> None:
 def test_ids_count_on_over_everything(tree: Path) -> None:
     see(tree, (1, "alive", "UP", "a"))
     see(tree, (1, "alive", "UP", "a"), (2, "alive", "UP", "b"))
-    assert [transition.id for transition in membership.read_history(tree)] == [1, 2]
+    assert [transition.id for transition in serf.read_history(tree)] == [1, 2]
 
 
 def test_a_boot_that_was_too_quick_to_be_missed_is_seen(tree: Path) -> None:
@@ -139,36 +139,36 @@ def test_a_nodedown_that_was_interrupted_is_finished(tree: Path) -> None:
 
 def test_a_torn_line_is_skipped_and_ended(tree: Path) -> None:
     see(tree, (2, "alive", "UP", "b"))
-    with (tree / membership.HISTORY).open("a") as stream:
+    with (tree / serf.HISTORY).open("a") as stream:
         stream.write("2\t2026-01-01T00:0")
-    assert [transition.id for transition in membership.read_history(tree)] == [1]
+    assert [transition.id for transition in serf.read_history(tree)] == [1]
     see(tree, (2, "failed", "UP", "b"))
-    assert [transition.new for transition in membership.read_history(tree)] == [UP, UCLEANUP, DOWN]
+    assert [transition.new for transition in serf.read_history(tree)] == [UP, UCLEANUP, DOWN]
 
 
 def test_the_history_does_not_grow_for_ever(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership, "_KEPT", 10)
+    monkeypatch.setattr(serf, "_KEPT", 10)
     for _ in range(25):
         History(tree).append(2, DOWN, UP, "test")
-    transitions = membership.read_history(tree)
+    transitions = serf.read_history(tree)
     assert len(transitions) <= 10
     assert transitions[-1].id == 25
 
 
 def test_states_know_the_nodes_that_nobody_sees() -> None:
-    recorded = {2: membership.Transition(1, "", 2, NEVERUP, UP, "")}
+    recorded = {2: serf.Transition(1, "", 2, NEVERUP, UP, "")}
     seen = {1: Member(1, UP, "", "init", "")}
-    assert membership.node_states([1, 2, 3], seen, recorded) == {1: UP, 2: DOWN, 3: NEVERUP}
+    assert serf.node_states([1, 2, 3], seen, recorded) == {1: UP, 2: DOWN, 3: NEVERUP}
 
 
 @given(st.text())
 def test_any_text_is_a_history_or_none(text: str) -> None:
-    assert membership._parse_transition(text) is None or text.count("\t") == 5
+    assert serf._parse_transition(text) is None or text.count("\t") == 5
 
 
 def test_without_an_agent_the_error_says_what_to_look_at(tree: Path) -> None:
     with pytest.raises(Error, match="systemctl status openssi-membership"):
-        membership.read_members(tree)
+        serf.read_members(tree)
 
 
 def test_cluster_v_lists_number_state_name_address_and_role(

@@ -16,7 +16,7 @@ from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
 import openssi
-from openssi.cluster import program_table
+from openssi.cluster.loadlevel import program_table
 
 ONNODE = ROOT / "bin/onnode"
 

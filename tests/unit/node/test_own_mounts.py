@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.node_scripts import NODE, as_node, make_node_tree, script
 
-from openssi.cluster import fstab
+from openssi.cluster.config import fstab
 
 
 @pytest.fixture

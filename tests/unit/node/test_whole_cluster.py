@@ -9,9 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import load_figures, remote_commands, services
-from openssi.cluster.load_figures import Load
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.config import services
+from openssi.cluster.membership import load_figures
+from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.remote import remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import onall, ssi_shutdown, ssi_status
 from openssi.core import run
 from openssi.core.errors import Error

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support import clusters
 
-from openssi.cluster.configuration import Cluster, load_cluster
+from openssi.cluster.config.configuration import Cluster, load_cluster
 from openssi.core import run
 
 

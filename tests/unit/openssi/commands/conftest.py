@@ -11,7 +11,7 @@ from support.clusters import EARTH, create_cluster
 from support.played_engine import Engine, make_failover_tree, play_engine
 from support.played_machines import Machines, play_machines
 
-from openssi.cluster import nodes
+from openssi.cluster.provision import nodes
 from openssi.core import run
 
 MEMBERS = {

@@ -10,16 +10,12 @@ import pytest
 from support import machine_tree
 from support.played_engine import SETTINGS, Engine, call
 
-from openssi.cluster import (
-    configuration,
-    engine_members,
-    failover,
-    failover_settings,
-    failover_update,
-    localboot,
-)
-from openssi.cluster.engine_members import RELOAD
-from openssi.cluster.failover_settings import Copy
+from openssi.cluster.boot import localboot
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable, failover_update
+from openssi.cluster.ha import engine_members, failover_settings
+from openssi.cluster.ha.engine_members import RELOAD
+from openssi.cluster.ha.failover_settings import Copy
 from openssi.core import run
 from openssi.core.errors import Error
 
@@ -150,7 +146,7 @@ def test_a_witness_that_is_replaced_before_the_first_start_loses_the_engine(
     engine: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     engine.view = ""
-    monkeypatch.setattr(failover, "keep_card", lambda _: None)
+    monkeypatch.setattr(enable, "keep_card", lambda _: None)
     assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
     assert engine.asked("boot device") == [4, 1, 2, 4, 3]

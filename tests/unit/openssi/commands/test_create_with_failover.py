@@ -9,7 +9,8 @@ from support import machine_tree
 from support.clusters import make_members
 from support.commands import invoke
 
-from openssi.cluster import configuration, failover_settings
+from openssi.cluster.config import configuration
+from openssi.cluster.ha import failover_settings
 from openssi.commands import ssi_create
 
 CARD = ["--interconnect", "eth1,52:54:00:00:00:01,10.0.0.1/24"]

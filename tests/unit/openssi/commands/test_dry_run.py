@@ -9,8 +9,9 @@ import pytest
 from support import machine_tree
 from support.commands import invoke
 
-from openssi.cluster import parallel_commands, remote_commands, services
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.config import services
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import (
     loadlevel,
     mkglobalfile,

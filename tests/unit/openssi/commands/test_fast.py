@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster.load_figures import FILE, Load
+from openssi.cluster.membership.load_figures import FILE, Load
 from openssi.commands import call_main, fast
 
 

@@ -9,8 +9,11 @@ import pytest
 from support import machine_tree
 from support.played_engine import SETTINGS, Engine, call
 
-from openssi.cluster import configuration, failover, failover_checks, failover_members, failover_settings
-from openssi.cluster.failover_settings import Copy, FailoverSettings
+from openssi.cluster.checks import failover_checks
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable
+from openssi.cluster.ha import failover_members, failover_settings
+from openssi.cluster.ha.failover_settings import Copy, FailoverSettings
 from openssi.core import prompt
 from openssi.core.errors import Error
 
@@ -22,7 +25,7 @@ MIRRORED = replace(SETTINGS, copies=tuple(Copy(number, "PARTUUID=a", "PARTUUID=b
 
 def restart_with(settings: FailoverSettings, engine: Engine) -> None:
     """Let the engine run with ``settings``, and the members boot with them."""
-    failover.write_configuration(configuration.load_cluster(engine.root), settings, [], [], print)
+    enable.write_configuration(configuration.load_cluster(engine.root), settings, [], [], print)
     engine.start("node1 node2")
 
 

@@ -12,11 +12,15 @@ import pytest
 from support import machine_tree
 from support.commands import run_command
 
-from openssi.cluster import configuration, derived_files, failover_settings, localboot, remote_commands
-from openssi.cluster.cluster_view import observe_cluster
-from openssi.cluster.kernel_choice import read_default_entry
-from openssi.cluster.load_figures import Load
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.boot import localboot
+from openssi.cluster.boot.kernel_choice import read_default_entry
+from openssi.cluster.config import configuration
+from openssi.cluster.etc import derived_files
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.membership.cluster_view import observe_cluster
+from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.remote import remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_status
 from openssi.netboot import dhcp
 from openssi.netboot.kernel_images import find_kernel_images

@@ -13,7 +13,10 @@ import pytest
 from support.clusters import EARTH
 from support.commands import invoke
 
-from openssi.cluster import configuration, failover_settings, first_node, nodes, remote_commands
+from openssi.cluster.config import configuration
+from openssi.cluster.ha import failover_settings
+from openssi.cluster.provision import first_node, nodes
+from openssi.cluster.remote import remote_commands
 from openssi.commands import ssi_chnode, ssi_create, ssi_swap
 from openssi.core import prompt
 

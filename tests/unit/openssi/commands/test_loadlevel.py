@@ -17,9 +17,10 @@ from pathlib import Path
 import pytest
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import guest_groups, load_figures, membership, placement, program_placer, stay_tokens
-from openssi.cluster.load_figures import Load
-from openssi.cluster.placement import LoadlevelSettings
+from openssi.cluster.loadlevel import cgroups, placement, program_placer, stay_tokens
+from openssi.cluster.loadlevel.placement import LoadlevelSettings
+from openssi.cluster.membership import load_figures, serf
+from openssi.cluster.membership.load_figures import Load
 from openssi.commands import loadlevel, where_pid
 
 
@@ -162,8 +163,8 @@ def test_the_one_who_asks_before_exec_is_the_job(ask: Ask) -> None:
 
 def test_a_program_from_another_node_is_a_job_of_this_one_and_yields_to_the_others(ask: Ask, tree: Path) -> None:
     ask(os.getpid(), b"guest")  # no openssi-guests.service runs
-    (tree / guest_groups.GUESTS).mkdir(parents=True)
-    user = tree / guest_groups.GUESTS / f"user-{os.getuid()}"
+    (tree / cgroups.GUESTS).mkdir(parents=True)
+    user = tree / cgroups.GUESTS / f"user-{os.getuid()}"
     logins = f"user.slice/user-{os.getuid()}.slice"
     (tree / "sys/fs/cgroup" / logins).mkdir(parents=True)
     (tree / "sys/fs/cgroup" / logins / "memory.max").write_text("1000000\n")
@@ -190,8 +191,8 @@ def test_a_program_from_another_node_is_a_job_of_this_one_and_yields_to_the_othe
 def test_a_node_that_goes_down_gets_no_programs(ask: Ask, tree: Path) -> None:
     ask(os.getppid(), b"0")
     assert ask(-1, b"") == b"2"
-    member = {"status": "alive", "tags": {"node": "2", "state": membership.SHUTDOWN}}
-    (tree / membership.MEMBERS).write_text(json.dumps({"members": [member]}))
+    member = {"status": "alive", "tags": {"node": "2", "state": serf.SHUTDOWN}}
+    (tree / serf.MEMBERS).write_text(json.dumps({"members": [member]}))
     ask.placer.refresh()  # type: ignore[attr-defined]
     assert ask(-1, b"") == b"0"
 

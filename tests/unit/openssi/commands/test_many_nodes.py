@@ -9,8 +9,10 @@ import pytest
 from support.commands import invoke
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import configuration, ending_nodes, membership, node_sets, parallel_commands, remote_commands
-from openssi.cluster.membership import History
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import ending_nodes, node_sets, serf
+from openssi.cluster.membership.serf import History
+from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.commands import cluster, onall, record_transitions, ssi_chnode, ssi_rmnode, ssi_shutdown
 from openssi.core.errors import Error
 
@@ -22,7 +24,7 @@ def tree(cluster_tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     """Nodes 1 (sun) and 2 (earth) are UP; so says 9, which is not in the table. Node 3 was never seen."""
     with (cluster_tree / configuration.TABLE).open("a") as table:
         table.write("3\t10.0.0.3\t52:54:00:00:00:03\tP\t0\t-\n")
-    path = cluster_tree / membership.MEMBERS
+    path = cluster_tree / serf.MEMBERS
     members = json.loads(path.read_text())
     members["members"].append({"status": "alive", "tags": {"node": "9"}})
     path.write_text(json.dumps(members))
@@ -164,7 +166,7 @@ def test_a_node_that_hangs_keeps_the_others_up_only_without_force(
         "node 2: not down after 0 s: going on without it",
         "node 1: poweroff",
     ]
-    (tree / membership.MEMBERS).unlink()
+    (tree / serf.MEMBERS).unlink()
     assert invoke(monkeypatch, ssi_shutdown, "-h", "--timeout", "0.1") == 1
     assert invoke(monkeypatch, ssi_shutdown, "-h", "--timeout", "0.1", "--force") == 0
     assert capsys.readouterr().out.splitlines()[-1] == "node 1: poweroff"
@@ -181,7 +183,7 @@ def test_a_node_that_is_up_keeps_its_address(
 
 
 def test_a_node_that_is_up_keeps_its_root_whatever_the_table_says(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    path = tree / membership.MEMBERS
+    path = tree / serf.MEMBERS
     members = json.loads(path.read_text())
     for member in members["members"]:
         member["addr"] = f"10.0.0.{member['tags']['node'].replace('2', '22')}:7946"
@@ -209,7 +211,7 @@ def test_boot_images_are_made_again_once_for_a_new_kind_of_processor_even_if_tha
     tree: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def boot_node_2() -> None:
-        History(tree).append(2, membership.UP, membership.DOWN, "test")
+        History(tree).append(2, serf.UP, serf.DOWN, "test")
         assert invoke(monkeypatch, record_transitions) == 0
 
     def run(argv: list[Path], **_: object) -> None:

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 from support.commands import invoke
 
-from openssi.cluster import configuration, node_sets, parallel_commands
+from openssi.cluster.config import configuration
+from openssi.cluster.membership import node_sets
+from openssi.cluster.remote import parallel_commands
 from openssi.commands import clustername, clusternode_num, mkglobalfile, mklocalfile
 
 

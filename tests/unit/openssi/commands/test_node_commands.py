@@ -18,19 +18,15 @@ from support.clusters import EARTH, create_cluster
 from support.commands import invoke
 from support.waiting import PATIENCE_S
 
-from openssi.cluster import (
-    boot_services,
-    configuration,
-    ending_nodes,
-    load_figures,
-    membership,
-    nodes,
-    placement,
-    service_address,
-)
-from openssi.cluster.configuration import Cluster
-from openssi.cluster.membership import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
-from openssi.cluster.placement import LoadlevelSettings
+from openssi.cluster.boot import boot_services
+from openssi.cluster.config import configuration
+from openssi.cluster.config.configuration import Cluster
+from openssi.cluster.loadlevel import placement
+from openssi.cluster.loadlevel.placement import LoadlevelSettings
+from openssi.cluster.membership import ending_nodes, load_figures, serf
+from openssi.cluster.membership.serf import COMINGUP, DOWN, GOINGDOWN, NEVERUP, SHUTDOWN, UCLEANUP, UP
+from openssi.cluster.nfsroot import service_address
+from openssi.cluster.provision import nodes
 from openssi.commands import exchange_loads, follow_links, refresh, ssi_addnode, ssi_chnode, ssi_rmnode
 from openssi.core import files, prompt
 from openssi.core.errors import Error
@@ -53,7 +49,7 @@ def numbers(root: Path) -> list[int]:
 
 def seen(root: Path, status: str, announced: str) -> None:
     members = [{"status": status, "tags": {"node": "2", "state": announced}}]
-    path = root / membership.MEMBERS
+    path = root / serf.MEMBERS
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps({"members": members}))
 
@@ -80,7 +76,7 @@ def test_a_node_that_is_not_down_stays_unless_forced(
 ) -> None:
     monkeypatch.setattr(ending_nodes, "_PATIENCE_S", 0.0)
     seen(tree, status, announced)
-    membership.History(tree).append(2, NEVERUP, recorded, "test")
+    serf.History(tree).append(2, NEVERUP, recorded, "test")
     assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == 1
     assert f"node 2 (earth) is {shown} (ssi-shutdown -h -n 2 first, or --force)" in capsys.readouterr().err
     assert numbers(tree) == [1, 2]
@@ -101,7 +97,7 @@ def test_a_node_that_is_going_is_waited_for(
 @pytest.mark.parametrize("status", ["failed", "left"])
 def test_a_node_that_is_down_goes(tree: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> None:
     seen(tree, status, UP)
-    membership.History(tree).append(2, UP, DOWN, "test")
+    serf.History(tree).append(2, UP, DOWN, "test")
     assert invoke(monkeypatch, ssi_rmnode, "2", "--yes") == 0
     assert numbers(tree) == [1]
 
@@ -383,8 +379,8 @@ def test_with_root_failover_the_init_node_follows_links_as_the_others_do(
     tree: Path, monkeypatch: pytest.MonkeyPatch, member: bool
 ) -> None:
     start = Mock(side_effect=KeyboardInterrupt)
-    monkeypatch.setattr("openssi.cluster.link_repair.start_repair", start)
-    monkeypatch.setattr("openssi.cluster.failover_settings.is_member", lambda _: member)
+    monkeypatch.setattr("openssi.cluster.cdsl.link_repair.start_repair", start)
+    monkeypatch.setattr("openssi.cluster.ha.failover_settings.is_member", lambda _: member)
     with pytest.raises(KeyboardInterrupt):
         follow_links.main([])
     assert start.call_args.kwargs == {"serves": not member}

@@ -13,8 +13,8 @@ from support.commands import invoke
 from support.tools import ROOT
 
 import openssi
-from openssi.cluster import load_figures
-from openssi.cluster.load_figures import Load
+from openssi.cluster.membership import load_figures
+from openssi.cluster.membership.load_figures import Load
 from openssi.commands import (
     clustername,
     clusternode_getstate,

@@ -11,24 +11,15 @@ import pytest
 from support import clusters, machine_tree
 from support.commands import run_command
 
-from openssi.cluster import (
-    configuration,
-    disk_login,
-    engine_members,
-    engine_votes,
-    failover,
-    failover_engine,
-    failover_settings,
-    fence_trial,
-    membership,
-    parallel_commands,
-    power_control,
-    remote_commands,
-)
-from openssi.cluster.failover_engine import EngineMember
-from openssi.cluster.failover_settings import Copy, FailoverSettings
-from openssi.cluster.membership import DOWN, UP, Member
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable, fence_trial
+from openssi.cluster.ha import bmc, engine_members, failover_settings, iscsi, pacemaker, quorum
+from openssi.cluster.ha.failover_settings import Copy, FailoverSettings
+from openssi.cluster.ha.pacemaker import EngineMember
+from openssi.cluster.membership import serf
+from openssi.cluster.membership.serf import DOWN, UP, Member
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.core import files, prompt, run
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
@@ -44,7 +35,7 @@ def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     clusters.make_members(tmp_path)
     (tmp_path / "etc/fstab").write_text("")
     monkeypatch.setenv("OPENSSI_ROOT", str(tmp_path))
-    monkeypatch.setattr(failover, "find_root_device", lambda: DISK)
+    monkeypatch.setattr(enable, "find_root_device", lambda: DISK)
 
 
 @pytest.mark.parametrize(
@@ -63,12 +54,10 @@ def test_a_dry_run_changes_nothing(
 ) -> None:
     if not words.startswith("on"):
         (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,), reserve_disk=True).text)
-    monkeypatch.setattr(failover, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
-    monkeypatch.setattr(failover_engine, "read_engine_report", lambda: REPORT % b"false")
-    monkeypatch.setattr(membership, "read_members", lambda _: {})
-    monkeypatch.setattr(
-        engine_votes, "query_votes", lambda *_: engine_votes.Votes(frozenset({1, 2, 3}), frozenset(), 3, 2)
-    )
+    monkeypatch.setattr(enable, "require_reservations", lambda *_: pytest.fail("wrote a key to the disk"))
+    monkeypatch.setattr(pacemaker, "read_engine_report", lambda: REPORT % b"false")
+    monkeypatch.setattr(serf, "read_members", lambda _: {})
+    monkeypatch.setattr(quorum, "query_votes", lambda *_: quorum.Votes(frozenset({1, 2, 3}), frozenset(), 3, 2))
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
     monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
     before = machine_tree.picture(tmp_path)
@@ -82,7 +71,7 @@ def test_an_engine_in_maintenance_mode_gets_no_order_to_move(
     words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
-    monkeypatch.setattr(failover_engine, "read_engine_report", lambda: REPORT % b"true")
+    monkeypatch.setattr(pacemaker, "read_engine_report", lambda: REPORT % b"true")
     monkeypatch.setattr(run, "run", lambda argv, **_: pytest.fail(f"ran {argv}"))
     assert run_command("ssi-failover", words.split(), monkeypatch) == 1
     assert "maintenance mode" in capsys.readouterr().err
@@ -152,7 +141,7 @@ def test_no_copy_is_discarded_if_the_settings_change_before_the_answer(
 def test_on_warns_of_a_file_that_the_login_script_would_miss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    files.write_file(tmp_path / disk_login.LOGIN, "cat /etc/fstab\n", mode=0o600)
+    files.write_file(tmp_path / iscsi.LOGIN, "cat /etc/fstab\n", mode=0o600)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: ["i6300esb"])
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
     assert "/etc/fstab: will not be in the boot image" in capsys.readouterr().err
@@ -163,14 +152,14 @@ def test_a_move_returns_when_the_former_init_node_has_ended_its_services(
     late: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
-    (tmp_path / membership.MEMBERS).parent.mkdir(parents=True, exist_ok=True)
-    (tmp_path / membership.MEMBERS).touch()
+    (tmp_path / serf.MEMBERS).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / serf.MEMBERS).touch()
     roles = ["node", "init", "init"]
-    monkeypatch.setattr(failover_engine, "move_root", lambda *_, **__: "moved")
-    monkeypatch.setattr(failover_engine, "query_engine", lambda: [EngineMember(2, online=True, serves=True)])
-    monkeypatch.setattr(failover_engine, "_HANDOVER_S", 0 if late else 3600)
+    monkeypatch.setattr(pacemaker, "move_root", lambda *_, **__: "moved")
+    monkeypatch.setattr(pacemaker, "query_engine", lambda: [EngineMember(2, online=True, serves=True)])
+    monkeypatch.setattr(pacemaker, "_HANDOVER_S", 0 if late else 3600)
     monkeypatch.setattr(
-        membership, "read_members", lambda _: {1: Member(1, UP, "", roles.pop(), ""), 2: Member(2, UP, "", "init", "")}
+        serf, "read_members", lambda _: {1: Member(1, UP, "", roles.pop(), ""), 2: Member(2, UP, "", "init", "")}
     )
     monkeypatch.setattr("time.sleep", lambda _: None)
     assert run_command("ssi-failover", ["move"], monkeypatch) == 0
@@ -259,7 +248,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
             return NodeResult(number, 1, f"no {trouble}".encode())
         if "/dev/watchdog" in argv[-1]:
             given.append(f"watchdog {number}")
-        elif argv[0] == power_control.AGENT and argv[1] != "status":
+        elif argv[0] == bmc.AGENT and argv[1] != "status":
             given.append(" ".join(argv[1:]))
             if trouble == "hangup":
                 signal.raise_signal(signal.SIGHUP)
@@ -270,10 +259,10 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
         return {number: Member(number, DOWN if boot == "-" else UP, "", "node", boot) for number in (2, 3)}
 
     lines = [f"{number} ipmi 10.9.0.{number} admin secret\n" for number in (1, 2)]
-    files.write_file(tmp_path / power_control.BOARDS, "".join(lines), mode=0o600)
+    files.write_file(tmp_path / bmc.BOARDS, "".join(lines), mode=0o600)
     monkeypatch.setattr(remote_commands, "run_on_node", answer)
     monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda nodes, argv, **_: [answer(n, argv) for n in nodes])
-    monkeypatch.setattr(membership, "read_members", read_members)
+    monkeypatch.setattr(serf, "read_members", read_members)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if trouble == "typed there" else 1)
     monkeypatch.setattr(engine_members, "query_engine_view", lambda number: number == 1 and trouble == "engine")
     monkeypatch.setattr(fence_trial, "_NOTICED_S", 0)
@@ -322,14 +311,14 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
 
     members = [EngineMember(number, online="ready" not in says, serves=number == 1) for number in (1, 2, 3)]
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
-    files.write_file(tmp_path / power_control.BOARDS, "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
+    files.write_file(tmp_path / bmc.BOARDS, "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
     line = f"2 ipmi 10.9.0.{3 if 'another board' in says else 2} admin secret\n"
-    path = failover_settings.find_layer_root(tmp_path) / power_control.IN_IMAGE
+    path = failover_settings.find_layer_root(tmp_path) / bmc.IN_IMAGE
     path.parent.mkdir(parents=True)
     path.write_text(line)
     monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA layer" not in says)
-    monkeypatch.setattr(failover_engine, "query_engine", lambda: members)
-    monkeypatch.setattr(engine_votes, "require_majority_without", lambda *_: None)
+    monkeypatch.setattr(pacemaker, "query_engine", lambda: members)
+    monkeypatch.setattr(quorum, "require_majority_without", lambda *_: None)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if "its own" in says else 1)
     monkeypatch.setattr(remote_commands, "ask_node", lambda *_: [])
     monkeypatch.setattr(run, "run_status", answer)
@@ -349,7 +338,7 @@ def test_no_node_must_reach_its_own_board(monkeypatch: pytest.MonkeyPatch) -> No
         return [NodeResult(number, int(argv[-1] == str(number)), b"") for number in nodes]
 
     monkeypatch.setattr(parallel_commands, "run_on_nodes", answer)
-    power_control.check_boards([1, 2], [power_control.Board(number, "command", ("/switch",)) for number in (1, 2)])
+    bmc.check_boards([1, 2], [bmc.Board(number, "command", ("/switch",)) for number in (1, 2)])
 
 
 def test_a_filesystem_that_moves_must_fall_to_the_first_node_after_off(
@@ -388,8 +377,8 @@ def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
 def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_watchdog(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    files.write_file(tmp_path / power_control.BOARDS, "1 ipmi 10.9.0.1 admin secret\n", mode=0o600)
-    monkeypatch.setattr(power_control, "check_boards", lambda *_: None)
+    files.write_file(tmp_path / bmc.BOARDS, "1 ipmi 10.9.0.1 admin secret\n", mode=0o600)
+    monkeypatch.setattr(bmc, "check_boards", lambda *_: None)
     monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: ["softdog"] if "watchdog" in argv else [])
     assert run_command("ssi-failover", ["on", "--dry-run"], monkeypatch) == 0
     (line,) = capsys.readouterr().err.splitlines()

@@ -9,8 +9,11 @@ import pytest
 from support import machine_tree
 from support.commands import invoke
 
-from openssi.cluster import agent_key, configuration, membership, parallel_commands
-from openssi.cluster.remote_commands import UNREACHED, NodeResult
+from openssi.cluster.config import configuration
+from openssi.cluster.keys import agent_key
+from openssi.cluster.membership import serf
+from openssi.cluster.remote import parallel_commands
+from openssi.cluster.remote.remote_commands import UNREACHED, NodeResult
 from openssi.commands import ssi_rotate_keys
 from openssi.core import run
 
@@ -48,9 +51,9 @@ def test_the_new_fingerprint_is_printed_though_a_node_keeps_the_old_key(
 def test_a_node_that_is_down_is_named_because_it_may_run_with_the_old_keys(
     tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    members = json.loads((tree / membership.MEMBERS).read_text())
+    members = json.loads((tree / serf.MEMBERS).read_text())
     members["members"][1]["status"] = "failed"
-    (tree / membership.MEMBERS).write_text(json.dumps(members))
+    (tree / serf.MEMBERS).write_text(json.dumps(members))
     assert invoke(monkeypatch, ssi_rotate_keys) == 0
     line = "down: 2 (restart any of them that runs all the same: it has the old keys)\n"
     assert capsys.readouterr().err == line

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from support.commands import invoke, run_command
 
-from openssi.cluster import parallel_commands, remote_commands
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_service
 from openssi.cvip import port_weights
 

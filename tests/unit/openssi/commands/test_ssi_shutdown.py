@@ -10,13 +10,9 @@ import pytest
 from support.commands import invoke
 from support.played_machines import VERBS, Machines
 
-from openssi.cluster import (
-    ending_nodes,
-    membership,
-    parallel_commands,
-    remote_commands,
-)
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.membership import ending_nodes, serf
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -138,7 +134,7 @@ def test_a_kernel_answers_with_or_without_a_server() -> None:
 
 def test_a_forwarded_command_leaves_the_rest_of_a_script_alone(tmp_path: Path) -> None:
     files.write_file(tmp_path / remote_commands.ONNODE, "#!/bin/sh\ncat >/dev/null\n", mode=0o755)
-    program = "from openssi.cluster.remote_commands import *; forward_command(1, []); print(input())"
+    program = "from openssi.cluster.remote.remote_commands import *; forward_command(1, []); print(input())"
     environment = {"PATH": f"{tmp_path}:{os.defpath}", "PYTHONPATH": os.pathsep.join(sys.path)}
     assert run.output([sys.executable, "-c", program], env=environment, input=b"next line\n") == b"next line\n"
 
@@ -157,4 +153,4 @@ def test_a_node_that_refuses_to_shut_down_counts_as_up_again(
 
     monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
     assert invoke(monkeypatch, ssi_shutdown, "-r") == 1
-    assert states == {2: membership.SHUTDOWN, 3: membership.UP, 4: membership.UP}
+    assert states == {2: serf.SHUTDOWN, 3: serf.UP, 4: serf.UP}

@@ -7,22 +7,16 @@ from support import clusters
 from support.commands import invoke
 from support.played_machines import VERBS, Machines
 
-from openssi.cluster import (
-    configuration,
-    failover_checks,
-    failover_engine,
-    failover_settings,
-    failover_update,
-    fstab,
-    localboot,
-    membership,
-    parallel_commands,
-    remote_commands,
-    root_disk_boot,
-)
-from openssi.cluster.failover_settings import Copy, FailoverSettings
-from openssi.cluster.membership import DOWN, Member
-from openssi.cluster.remote_commands import NodeResult
+from openssi.cluster.boot import localboot, root_disk_boot
+from openssi.cluster.checks import failover_checks
+from openssi.cluster.config import configuration, fstab
+from openssi.cluster.failover import failover_update
+from openssi.cluster.ha import failover_settings, pacemaker
+from openssi.cluster.ha.failover_settings import Copy, FailoverSettings
+from openssi.cluster.membership import serf
+from openssi.cluster.membership.serf import DOWN, Member
+from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -42,7 +36,7 @@ def test_after_off_the_nodes_keep_their_filesystems_until_they_are_down(
         return machines.run_on_nodes(numbers, argv)
 
     monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
-    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(pacemaker, "end_takeovers", lambda _: [])
     assert invoke(monkeypatch, ssi_shutdown, "-r") == 0
     assert lists == [([2, 3, 4], True), ([1], False)]
 
@@ -97,7 +91,7 @@ def test_new_settings_are_written_before_all_nodes_restart_which_a_failure_stops
             raise Error("node 2: has no watchdog")
 
     machines.use_failover()
-    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(pacemaker, "end_takeovers", lambda _: [])
     monkeypatch.setattr(failover_update, "apply_deferred_update", write)
     invoke(monkeypatch, ssi_shutdown, *words.split())
     assert ", ".join(machines.events[:2]) == events
@@ -111,7 +105,7 @@ def test_takeovers_end_whenever_all_nodes_that_are_up_go(machines: Machines, mon
         machines.events.append("end")
         return []
 
-    monkeypatch.setattr(failover_engine, "end_takeovers", end_takeovers)
+    monkeypatch.setattr(pacemaker, "end_takeovers", end_takeovers)
     assert invoke(monkeypatch, ssi_shutdown, "-r", "-x", "4") == 0
     assert machines.events == ["end", "reboot 2", "reboot 3", "reboot 1"]
 
@@ -165,8 +159,8 @@ def test_the_vote_of_a_member_that_shuts_down_is_not_counted_on(
     line: str, machines: Machines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     machines.use_failover()
-    members = machines.read_members(machines.root) | {3: Member(3, DOWN, membership.LEFT, "node", "")}
-    monkeypatch.setattr(membership, "read_members", lambda _: members)
+    members = machines.read_members(machines.root) | {3: Member(3, DOWN, serf.LEFT, "node", "")}
+    monkeypatch.setattr(serf, "read_members", lambda _: members)
     monkeypatch.setattr(ssi_shutdown, "_UP_S", 0.0)
     assert invoke(monkeypatch, ssi_shutdown, *line.split(), "-t", "0.1") == 1
     assert machines.events == []
@@ -264,7 +258,7 @@ def test_right_after_a_move_the_new_server_takes_the_cluster_down(
     table = machines.root / configuration.TABLE
     table.write_text(table.read_text().replace("\tP\t0", "\tP\t1", 1))  # node 2 can serve the root
     (machines.root / failover_settings.SERVED_HERE).unlink()
-    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(pacemaker, "end_takeovers", lambda _: [])
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
     monkeypatch.setattr("time.sleep", lambda _: (machines.root / configuration.INITNODE).write_text("2\n"))
     monkeypatch.setattr(run, "run_interactive", run_interactive)
@@ -274,14 +268,14 @@ def test_right_after_a_move_the_new_server_takes_the_cluster_down(
     assert machines.events == ["2", "systemd-run", "2", "ssi-shutdown"]
 
 
-@pytest.mark.parametrize("cause", [membership.LEFT, ""])
+@pytest.mark.parametrize("cause", [serf.LEFT, ""])
 def test_no_engine_is_left_behind_on_a_member_that_still_boots(
     cause: str, machines: Machines, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     machines.use_failover()
     members = machines.read_members(machines.root)
-    monkeypatch.setattr(failover_engine, "end_takeovers", lambda _: [])
-    monkeypatch.setattr(membership, "read_members", lambda _: members | {2: Member(2, DOWN, cause, "node", "")})
+    monkeypatch.setattr(pacemaker, "end_takeovers", lambda _: [])
+    monkeypatch.setattr(serf, "read_members", lambda _: members | {2: Member(2, DOWN, cause, "node", "")})
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
     assert "node 2: not up, but its engine runs" in capsys.readouterr().err
     assert machines.events == []

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster import configuration
-from openssi.cluster.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.load_figures import Load
-from openssi.cluster.membership import DOWN
+from openssi.cluster.config import configuration
+from openssi.cluster.membership.cluster_view import ClusterView, observe_cluster
+from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.membership.serf import DOWN
 from openssi.commands import serve_cvip, ssi_status
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port

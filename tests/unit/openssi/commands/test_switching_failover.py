@@ -14,20 +14,15 @@ import pytest
 from support.node_scripts import NODE
 from support.played_engine import MEMBERS, SETTINGS, Engine, call
 
-from openssi.cluster import (
-    configuration,
-    failover,
-    failover_checks,
-    failover_members,
-    failover_settings,
-    failover_state,
-    failover_update,
-    localboot,
-    remote_commands,
-)
-from openssi.cluster.failover_engine import EngineMember
-from openssi.cluster.failover_settings import Copy
-from openssi.cluster.journal import Journal
+from openssi.cluster.boot import localboot
+from openssi.cluster.checks import failover_checks
+from openssi.cluster.config import configuration
+from openssi.cluster.etc.journal import Journal
+from openssi.cluster.failover import enable, failover_state, failover_update
+from openssi.cluster.ha import failover_members, failover_settings
+from openssi.cluster.ha.failover_settings import Copy
+from openssi.cluster.ha.pacemaker import EngineMember
+from openssi.cluster.remote import remote_commands
 from openssi.commands import record_transitions, refresh, renew_layer
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -70,11 +65,11 @@ def test_the_engine_is_told_nothing_while_one_member_runs_with_other_settings(
 def test_root_failover_stays_off_when_the_login_is_lost(
     number: int, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     engine.view = ""
-    monkeypatch.setattr(failover, "find_root_device", lambda: SETTINGS.device)
-    monkeypatch.setattr(failover, "keep_card", lambda _: signal.raise_signal(number))
-    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [1, 2])
+    monkeypatch.setattr(enable, "find_root_device", lambda: SETTINGS.device)
+    monkeypatch.setattr(enable, "keep_card", lambda _: signal.raise_signal(number))
+    monkeypatch.setattr("openssi.cluster.membership.node_sets.living_nodes", lambda _: [1, 2])
     assert call("ssi-failover on --witness 3", monkeypatch) == 130
     assert failover_settings.read_failover_settings(engine.root) is None
     warnings = capsys.readouterr().err
@@ -85,7 +80,7 @@ def test_root_failover_stays_off_when_the_login_is_lost(
 def test_copies_in_settings_that_were_saved_before_off_are_not_taken_for_equal(
     line: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     engine.view = ""
     copies = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
     (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, copies=copies).text)
@@ -96,7 +91,7 @@ def test_copies_in_settings_that_were_saved_before_off_are_not_taken_for_equal(
 def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(
     failover_tree: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    failover.remove_configuration(failover_tree)
+    enable.remove_configuration(failover_tree)
     (failover_tree / "run/ssi").mkdir(parents=True)
     (failover_tree / "run/ssi/failover").touch()
     with monkeypatch.context() as patch:
@@ -110,7 +105,7 @@ def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(
 def test_a_command_fails_if_a_boot_device_is_not_written(
     line: str, engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [2, 3])
+    monkeypatch.setattr("openssi.cluster.membership.node_sets.living_nodes", lambda _: [2, 3])
     engine.failing = "boot device"
     assert call(line, monkeypatch) == 1
     assert "node 2-3: the boot device is not up to date" in capsys.readouterr().err
@@ -120,7 +115,7 @@ def test_off_leaves_what_a_takeover_needs_and_names_a_member_that_keeps_the_engi
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert call("ssi-failover update", monkeypatch) == 0
-    monkeypatch.setattr("openssi.cluster.node_sets.living_nodes", lambda _: [1, 3])
+    monkeypatch.setattr("openssi.cluster.membership.node_sets.living_nodes", lambda _: [1, 3])
     monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
     assert call("ssi-failover off", monkeypatch) == 0
     assert "node 2: its boot device still has the engine" in capsys.readouterr().err
@@ -137,7 +132,7 @@ def test_after_off_a_node_without_the_engine_takes_no_right_from_a_member(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert call("ssi-failover update", monkeypatch) == 0
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     assert call("ssi-chnode 2 --no-failover", monkeypatch) == 1
     assert "needs a restart of the whole cluster" in capsys.readouterr().err
 
@@ -153,7 +148,7 @@ def test_root_failover_stays_off_while_the_answer_to_it_is_no(
 def test_root_failover_is_switched_on_where_the_root_is_a_disk(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     monkeypatch.setattr(remote_commands, "forward_command", forward := Mock(return_value=0))
     (engine.root / "run/ssi").mkdir(parents=True)
     files.write_file(engine.root / "run/ssi/nodenum", "2\n")
@@ -175,8 +170,8 @@ def test_the_members_do_not_change_while_root_failover_is_switched_on(
     def plan(*_: object, **__: object) -> None:
         raise Error(f"held by {(failover_tree / failover_settings.LOCK).read_text()}")
 
-    failover.remove_configuration(failover_tree)
-    monkeypatch.setattr(failover, "find_root_device", lambda: SETTINGS.device)
+    enable.remove_configuration(failover_tree)
+    monkeypatch.setattr(enable, "find_root_device", lambda: SETTINGS.device)
     monkeypatch.setattr(failover_update, "plan_failover_update", plan)
     monkeypatch.setattr(failover_update, "plan_table_change", plan)
     monkeypatch.setattr(Journal, "undo", plan)
@@ -234,7 +229,7 @@ def test_the_boot_device_of_a_node_that_comes_up_waits_for_a_change_of_the_membe
 def test_the_engine_keeps_a_disk_that_it_has_reserved(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(failover, "list_programs", lambda *_: [])
+    monkeypatch.setattr(enable, "list_programs", lambda *_: [])
     assert call("ssi-failover on --reserve-disk", monkeypatch) == 0
     assert engine.asked("fence_disk try") == [1, 2] and "ssi-shutdown -r" in capsys.readouterr().out
     engine.start("node1 node2 node3")
@@ -252,7 +247,7 @@ def test_a_key_is_taken_from_a_node_before_root_failover_is_on_and_none_is_left(
 
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert call("ssi-failover test 2 --reserve-disk", monkeypatch) == 1
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     assert call("ssi-failover test 2 --reserve-disk", monkeypatch) == 1
     engine.view, engine.failing = "", failing
     assert [call(f"ssi-failover test {number} --reserve-disk", monkeypatch) for number in (1, 3)] == [1, 1]
@@ -313,7 +308,7 @@ def test_a_member_that_restarts_alone_has_the_settings_of_the_others(
         with pytest.raises(Error, match=r"not up to date.*may differ"):
             restart(dry=False, force=force)
     with monkeypatch.context() as patch:
-        patch.setattr(failover, "list_drivers", Mock(side_effect=Error("node 2: has no watchdog")))
+        patch.setattr(enable, "list_drivers", Mock(side_effect=Error("node 2: has no watchdog")))
         with pytest.raises(Error, match="--force restarts without them"):
             restart(dry=False)
         restart(dry=False, force=True)
@@ -327,7 +322,7 @@ def test_a_member_that_restarts_alone_has_the_settings_of_the_others(
 def test_after_off_the_engine_is_only_switched_on_again_as_it_runs(
     engine: Engine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    failover.remove_configuration(engine.root)
+    enable.remove_configuration(engine.root)
     (engine.root / failover_settings.SETTINGS).write_text(SETTINGS.text)  # saved before
     assert call("ssi-failover on --witness 3 --reserve-disk", monkeypatch) == 1
     assert "ssi-shutdown -r first" in capsys.readouterr().err

@@ -7,7 +7,7 @@ from ipaddress import IPv6Address
 
 import pytest
 
-from openssi.cluster import interfaces
+from openssi.cluster.config import interfaces
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.network_links import parse_links

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.commands import run_command
 
-from openssi.cluster.load_figures import Load
+from openssi.cluster.membership.load_figures import Load
 from openssi.core.listening_sockets import Port
 from openssi.cvip import cvip_state, original_settings, port_weights
 from openssi.cvip.cvip_state import CvipState, Share, plan_pools

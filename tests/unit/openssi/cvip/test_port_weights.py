@@ -9,7 +9,8 @@ from support import machine_tree
 from support.clusters import EARTH, create_cluster
 from support.commands import run_command
 
-from openssi.cluster import configuration, nodes
+from openssi.cluster.config import configuration
+from openssi.cluster.provision import nodes
 from openssi.core.errors import Error
 from openssi.core.listening_sockets import Port
 from openssi.cvip.port_weights import FILE, CvipSettings, PortWeight, read_cvip_settings

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.cluster.clustertab import Node
+from openssi.cluster.config.clustertab import Node
 from openssi.core.errors import Error
 from openssi.core.network_links import LinkAddress, NetworkLink
 from openssi.core.platforms import host_architecture

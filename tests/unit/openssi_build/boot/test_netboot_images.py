@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.gpg_signer import PlainSigner
 
-from openssi.cluster.clustertab import Node
+from openssi.cluster.config.clustertab import Node
 from openssi.core.errors import Error
 from openssi.netboot import tftp_tree
 from openssi.netboot.network import derive_network

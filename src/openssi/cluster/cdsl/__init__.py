@@ -1,0 +1,5 @@
+"""Context-dependent symbolic links: files that each node has for itself."""
+
+from openssi.cluster.moved_modules import forward_names
+
+forward_names(__name__)

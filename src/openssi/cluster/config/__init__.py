@@ -1,0 +1,1 @@
+"""The files that describe a cluster: clustertab, cluster.toml, fstab, service rules."""

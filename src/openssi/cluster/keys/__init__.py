@@ -1,0 +1,1 @@
+"""The cluster's keys: SSH host keys, and the key of the membership agents."""

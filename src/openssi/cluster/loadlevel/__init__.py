@@ -1,0 +1,1 @@
+"""Load levelling: on which node a program starts."""

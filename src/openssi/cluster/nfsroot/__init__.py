@@ -1,0 +1,1 @@
+"""Serving the root filesystem: the service address, and replaced files that nodes still use."""

@@ -1,0 +1,99 @@
+"""Management boards: the list that names them, what a member needs to switch them, and who may read the passwords."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from support import clusters
+from support.tools import ROOT
+
+from openssi.cluster.config import configuration
+from openssi.cluster.failover import enable
+from openssi.cluster.ha import bmc, failover_settings
+from openssi.cluster.ha.bmc import Board
+from openssi.cluster.ha.failover_settings import FailoverSettings
+from openssi.core import files
+from openssi.core.errors import Error
+from openssi.initrd import codecs
+
+LIST = """# the boards
+1 ipmi 10.9.0.1 admin sec#ret
+
+2 redfish https://10.9.0.2/redfish/v1/Systems/1 admin secret
+3 command /usr/local/sbin/switch
+"""
+
+
+def write_boards(root: Path, text: str, mode: int = 0o600) -> None:
+    """Write the list of a cluster's boards."""
+    (root / bmc.BOARDS).parent.mkdir(parents=True, exist_ok=True)
+    files.write_file(root / bmc.BOARDS, text, mode=mode)
+
+
+def test_each_line_names_a_board_and_the_program_that_switches_it(tmp_path: Path) -> None:
+    assert bmc.read_boards(tmp_path) == []
+    write_boards(tmp_path, LIST)
+    boards = bmc.read_boards(tmp_path)
+    assert boards[0] == Board(1, "ipmi", ("10.9.0.1", "admin", "sec#ret"))
+    assert "".join(board.line for board in boards) == "".join(
+        line + "\n" for line in LIST.splitlines() if line[:1].isdigit()
+    )
+    assert bmc.list_board_programs(boards) == ["/usr/bin/curl", "/usr/bin/ipmitool"]
+
+
+@pytest.mark.parametrize(
+    ("text", "says"),
+    [
+        ("1\n", r":1: expected the number of a node, and one of: ipmi ADDRESS USER PASSWORD"),
+        ("1 ipmi 10.9.0.1 admin\n", ":1: expected"),
+        ("\n1 ilo 10.9.0.1 admin secret\n", ":2: expected"),
+        ("1 ipmi board1 admin secret\n", "board1: expected an IPv4 address"),
+        ("1 redfish https://board1/redfish/v1/Systems/1 admin secret\n", "expected an IPv4 address"),
+        ("1 redfish 10.9.0.1/redfish/v1/Systems/1 admin secret\n", "expected https://"),
+        ("1 ipmi https://10.9.0.1 admin secret\n", r"expected ADDRESS\[:PORT"),
+        ("1 command switch\n", ":1: switch: expected an absolute path"),
+        ("earth command /bin/switch\n", "earth: expected the number"),
+        ("1 command /a\n1 command /b\n", ":2: 1: expected the number of a node, once each"),
+    ],
+)
+def test_a_wrong_line_is_named(tmp_path: Path, text: str, says: str) -> None:
+    write_boards(tmp_path, text)
+    with pytest.raises(Error, match=says):
+        bmc.read_boards(tmp_path)
+
+
+def test_a_list_that_users_can_read_is_refused(tmp_path: Path) -> None:
+    write_boards(tmp_path, LIST, mode=0o644)
+    with pytest.raises(Error, match=r"other users can read the passwords.*chmod 600"):
+        bmc.read_boards(tmp_path)
+
+
+def test_the_engine_asks_a_board_before_it_waits_for_the_watchdog_and_gets_the_passwords_with_its_key(
+    tmp_path: Path,
+) -> None:
+    root = clusters.make_members(tmp_path).root
+    settings = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
+    (root / "usr/local/sbin").mkdir(parents=True, exist_ok=True)
+    (root / "usr/local/sbin/switch").write_text("#!/bin/sh\n")
+    keys = []
+    for text in ("", LIST):
+        write_boards(root, text)
+        texts = failover_settings.engine_files(configuration.load_cluster(root), settings, ROOT / "failover/templates")
+        assert ("fencing-topology" in texts["etc/failover.cib"]) == bool(text)
+        assert "secret" not in "".join(texts.values())
+        image = enable.pack_secrets(root)
+        (root / failover_settings.KEY).write_bytes(image)
+        secrets = {entry.name: entry for segment in codecs.read_segments(image, "key") for entry in segment.entries}
+        keys.append(secrets["etc/corosync/authkey"].content)
+        assert ("etc/failover.power" in secrets) == bool(text)
+        assert ("usr/local/sbin/switch" in secrets) == bool(text), "it may have a password"
+    assert keys[0] == keys[1], "the members that run have the key already"
+
+
+def test_a_command_in_sbin_leaves_the_link_by_which_the_kernel_finds_modprobe(tmp_path: Path) -> None:
+    (tmp_path / "sbin").mkdir()
+    (tmp_path / "sbin/switch").write_text("#!/bin/sh\n")
+    write_boards(tmp_path, "2 command /sbin/switch\n")
+    (segment,) = codecs.read_segments(enable.pack_secrets(tmp_path), "key")
+    assert [entry.name for entry in segment.entries if "bin" in entry.name] == ["bin", "bin/switch"]
