@@ -38,7 +38,7 @@ class TreeHook(BuildHookInterface):  # type: ignore[type-arg]
             _copy(root / name, stage / "tree" / name, mode)
         (stage / "tree" / _MODES).write_text(json.dumps(modes, indent=0, sort_keys=True))
         if is_wheel:
-            shutil.copytree(stage / "tree/netboot", stage / "templates")
+            shutil.copytree(stage / "tree/node/netboot/usr/share/openssi/netboot", stage / "templates")
             places = {stage / "tree": "openssi_build/shipped", stage / "templates": "openssi/netboot/templates"}
         else:
             places = {path: path.name for path in (stage / "tree").iterdir() if path.name != "pyproject.toml"}

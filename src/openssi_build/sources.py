@@ -8,6 +8,7 @@ from pathlib import Path
 _PACKAGE = Path(__file__).resolve().parent
 # Those that belong to the running code. The wheel has them beside this file: see packaging/wheel_hook.py.
 SOURCES = _PACKAGE / "shipped" if (_PACKAGE / "shipped").is_dir() else _PACKAGE.parents[1]
+HA_DATA = "node/failover/usr/share/openssi/failover"  # in the sources: the HA runtime's own files, lists and templates
 
 
 def has_sources(root: Path) -> bool:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.tools import ROOT, needs
+from support.tools import HA_RUNTIME, ROOT, needs
 
 from openssi.cluster.etc import derived_files
 from openssi.core.qemu import Machine
@@ -60,13 +60,18 @@ def nodes(project: Project, root: Path, cache: Path, tmp_path_factory: pytest.Te
     needs("qemu-system-x86_64", "mmdebstrap")
     kernel = qualified_kernels.fetch_kernel(project)
     with Chroot(package_chroot.machine_base(root, cache)) as session:
-        for name in ("cvip", "src"):
-            session.copy_in(ROOT / name, f"/{name}")
+        for path in ("node/cvip", "src"):
+            session.copy_in(ROOT / path, f"/{Path(path).name}")
         for name in ("cvip_nodes.sh", "cvip_peer.py", "init_node.sh", "listens.py"):
             session.copy_in(ROOT / "tests/support/programs" / name, f"/{name}")
-        session.copy_in(ROOT / "failover/layer/lib/failover/stop-outside", "/stop-outside")
-        session.copy_in(ROOT / "failover/system/usr/lib/systemd/system/openssi-nfs.service.d", "/openssi-nfs.service.d")
-        for path in ("cvip/nfs-network", "cvip/nfs.conf.d", "cvip/serve-nfs", "node/usr/lib/openssi/require-inodes"):
+        session.copy_in(HA_RUNTIME / "lib/failover/stop-outside", "/stop-outside")
+        session.copy_in(ROOT / "node/failover/usr/lib/systemd/system/openssi-nfs.service.d", "/openssi-nfs.service.d")
+        for path in (
+            "node/cvip/usr/lib/openssi/nfs-network",
+            "node/cvip/usr/lib/openssi/nfs.conf.d",
+            "node/cvip/usr/lib/openssi/serve-nfs",
+            "node/tools/usr/lib/openssi/require-inodes",
+        ):
             session.copy_in(ROOT / path, f"/usr/lib/openssi/{Path(path).name}")
         session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
         with run_debian_machine(kernel, session, tmp_path_factory.mktemp("cvip"), _MODULES) as machine:

@@ -360,7 +360,15 @@ def test_mkinitrd_verify_reports_for_each_card_whether_it_gets_a_lease(
     (top / f"boot/vmlinuz-{kernel.abi}").symlink_to(kernel.vmlinuz)
     (top / "usr/lib/modules").symlink_to(kernel.tree / "usr/lib/modules")
     image = make("e1000", "8139cp", "r8169")
-    verify: list[str | Path] = [sys.executable, root / "sbin/mkinitrd", "--verify", "-k", kernel.abi, "-o", image]
+    verify: list[str | Path] = [
+        sys.executable,
+        root / "node/mkinitrd/usr/sbin/mkinitrd",
+        "--verify",
+        "-k",
+        kernel.abi,
+        "-o",
+        image,
+    ]
     env = os.environ | {"PYTHONPATH": str(root / "src"), "OPENSSI_ROOT": str(top)}
     status, output, problem = run.run_status(verify, env=env)
     assert status == 0, output + problem

@@ -117,7 +117,7 @@ def maker(
     kernel, initrd = (served.find_image(kind) for kind in ("vmlinuz", "initrd"))
     version = kernel.name.removeprefix("vmlinuz-").rpartition("-")[0]
     kernels = Kernels(boot.parent, version)
-    shutil.copy(root / "node/usr/lib/openssi/make-bootable", kernels.tree)
+    shutil.copy(root / "node/tools/usr/lib/openssi/make-bootable", kernels.tree)
     debs = project.apt().download(["dosfstools"])
     shutil.copy(debs["dosfstools"], kernels.tree)
     words = []

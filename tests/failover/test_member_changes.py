@@ -18,7 +18,7 @@ from support.member_consoles import (
     wait_for_writers,
     wait_in_layer,
 )
-from support.tools import needs
+from support.tools import HA_DATA, needs
 from support.waiting import PATIENCE_S
 
 from openssi.cluster.config import configuration
@@ -50,9 +50,7 @@ def make_stages(project: Project, debian: Path, lab: Lab, switch: PowerSwitch, d
         boards = switch.install(top, able + witnesses)
         members = small_members.make_members(project, debian, settings, lab, dict.fromkeys(able, disk), boards=boards)
         key = shutil.copy(lab.directory / "key.img", top / failover_settings.KEY)
-        texts = failover_settings.engine_files(
-            configuration.load_cluster(top), settings, project.root / "failover/templates"
-        )
+        texts = failover_settings.engine_files(configuration.load_cluster(top), settings, HA_DATA / "templates")
         files.write_file(top / "change", engine_members.pack_change(texts, Path(key).read_bytes()))
         run.run(["debugfs", "-w", "-R", f"write {top / 'change'} change{index}", disk])
         stages.append((replace(members, image=members.image.rename(lab.directory / f"initrd{index}.img")), texts))

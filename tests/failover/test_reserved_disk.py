@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from support import package_chroot
-from support.tools import ROOT, needs
+from support.tools import HA_RUNTIME, needs
 from support.waiting import PATIENCE_S
 
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
@@ -136,7 +136,7 @@ def layer(root: Path, cache: Path, tmp_path: Path) -> Path:
     for name in (AGENT, FIND_DISK):
         path = tmp_path / "layer" / name
         path.parent.mkdir(parents=True)
-        shutil.copy(ROOT / "failover/layer" / name, path)
+        shutil.copy(HA_RUNTIME / name, path)
     (tmp_path / "programs").write_text("\n".join(PROGRAMS))
     archive = tmp_path / "layer.img"
     with chroot.Chroot(package_chroot.machine_base(root, cache)) as debian:

@@ -206,7 +206,7 @@ def _run_with_nodes(script: str) -> None:
     run.run(
         [*unshare("--net", "--mount", "--pid"), "sh", "-c", _START + script],
         env={
-            "PYTHONPATH": str(ROOT / "src"), "nodes": "/run/nodes", "serve_cvip": str(ROOT / "cvip/serve-cvip"),
+            "PYTHONPATH": str(ROOT / "src"), "nodes": "/run/nodes", "serve_cvip": str(ROOT / "node/cvip/usr/lib/openssi/serve-cvip"),
             "script": str(ROOT / "tests/support/programs/cvip_nodes.sh"),
         },
         timeout=PATIENCE_S,

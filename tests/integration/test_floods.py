@@ -50,10 +50,10 @@ for daemon in $daemons; do sed -n "s/^VmHWM:/${daemon%=*}/p" "/proc/${daemon#*=}
 kill $pids $root_server
 """
 _UNITS = {
-    "membership": "node/usr/lib/systemd/system/openssi-membership.service",
-    "loads": "node/usr/lib/systemd/system/openssi-loads.service",
-    "dnsmasq": "netboot/systemd/openssi-dnsmasq.service",
-    "httpd": "netboot/systemd/openssi-httpd.service",
+    "membership": "node/tools/usr/lib/systemd/system/openssi-membership.service",
+    "loads": "node/tools/usr/lib/systemd/system/openssi-loads.service",
+    "dnsmasq": "node/netboot/usr/lib/systemd/system/openssi-dnsmasq.service",
+    "httpd": "node/netboot/usr/lib/systemd/system/openssi-httpd.service",
 }
 
 
@@ -64,8 +64,8 @@ def test_a_user_s_floods_take_no_member_and_no_daemon_away(cache: Path, tmp_path
     with chroot.Chroot(small_base(cache)) as session:
         session.copy_in(ROOT / "src/openssi", "/src/openssi")
         session.copy_in(ROOT / "tests/support/programs/flood.py", "/flood.py")
-        session.copy_in(ROOT / "node/usr/lib/openssi/guard-ports", "/usr/lib/openssi/guard-ports")
-        session.copy_in(ROOT / "node/usr/lib/tmpfiles.d/openssi.conf", "/tmpfiles.conf")
+        session.copy_in(ROOT / "node/tools/usr/lib/openssi/guard-ports", "/usr/lib/openssi/guard-ports")
+        session.copy_in(ROOT / "node/tools/usr/lib/tmpfiles.d/openssi.conf", "/tmpfiles.conf")
         for path in (configuration.TABLE, configuration.SETTINGS, derived_files.PORTS):
             session.copy_in(tmp_path / path, f"/{path}")
         (session.path / "run/ssi").mkdir(parents=True, exist_ok=True)

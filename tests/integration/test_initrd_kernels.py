@@ -183,7 +183,7 @@ def test_mkinitramfs_of_a_member_does_not_look_for_the_root_s_disk(
 ) -> None:
     place, kernel, _ = peer
     hooks = "usr/share/initramfs-tools/conf-hooks.d"
-    place.copy_in(ROOT / "failover/system" / hooks, f"/{hooks}")
+    place.copy_in(ROOT / "node/failover" / hooks, f"/{hooks}")
     policy, report = place.path / "etc/initramfs-tools/conf.d/driver-policy", place.path / hooks / "zz-report"
     policy.write_text("MODULES=dep\n")  # by Debian's installer
     report.write_text('echo "$MODULES" $RESUME >>/modules-policy; exit\n')

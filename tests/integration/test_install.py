@@ -60,9 +60,9 @@ def test_for_everything_that_systemd_starts_by_itself_it_is_written_down_on_whic
     masked = started_units.masked_on_a_node(machine.tree, tmp_path)
     assert started & masked == {name for name in started - generators if written[name] == "the init node"}
     # Those are masked by the initrd.
-    here = (ROOT / "node/usr/lib/openssi/every-node").read_text().splitlines()
+    here = (ROOT / "node/tools/usr/lib/openssi/every-node").read_text().splitlines()
     assert generators - set(here) == {name for name in generators if written[name] == "the init node"}
-    policy = (ROOT / "node/usr/lib/openssi/services").read_text()
+    policy = (ROOT / "node/tools/usr/lib/openssi/services").read_text()
     for name in started_units.list_wanted(machine.tree, started_units.UNSTARTED_TARGETS):
         assert written[name] == ("every node" if re.search(rf"(?m)^{name} +every", policy) else "the init node")
 
@@ -83,7 +83,7 @@ def test_a_node_on_a_slow_root_gives_up_no_unit_within_ten_minutes(machine: Pack
 def test_a_confined_program_may_open_its_files_by_context_dependent_links(machine: PackageChroot) -> None:
     alias = "etc/apparmor.d/tunables/alias.d/openssi"
     (machine.tree / alias).parent.mkdir()
-    (machine.tree / alias).write_bytes((ROOT / "node" / alias).read_bytes())
+    (machine.tree / alias).write_bytes((ROOT / "node/tools" / alias).read_bytes())
     profile = [
         "apparmor_parser",
         "--skip-kernel-load",

@@ -20,7 +20,7 @@ _PROGRAMS = ROOT / "tests/support/programs"
 def library(tmp_path: Path) -> Path:
     """The library, built as the package builds it."""
     needs("make", "cc")
-    run.run(["make", "-C", ROOT / "loadlevel", f"OUT={tmp_path}"], timeout=PATIENCE_S)
+    run.run(["make", "-C", ROOT / "src/loadlevel", f"OUT={tmp_path}"], timeout=PATIENCE_S)
     return tmp_path / "beside-libasan.so"
 
 

@@ -65,8 +65,8 @@ _RELOADED = "sed -n 's/^ExecReload=-*//p' /usr/lib/systemd/system/nftables.servi
 def test_an_agent_answers_root_and_nodes_alone(cache: Path, load: str) -> None:
     needs("mmdebstrap")
     with chroot.Chroot(small_base(cache)) as session:
-        session.copy_in(ROOT / "node/usr/lib/openssi/guard-ports", _LOADED)
-        session.copy_in(ROOT / "node/usr/lib/systemd/system/nftables.service.d/openssi.conf", "/openssi.conf")
+        session.copy_in(ROOT / "node/tools/usr/lib/openssi/guard-ports", _LOADED)
+        session.copy_in(ROOT / "node/tools/usr/lib/systemd/system/nftables.service.d/openssi.conf", "/openssi.conf")
         for path, text in (("run/ssi/nodenum", "1\n"), (derived_files.PORTS, _RULES)):
             (session.path / path).parent.mkdir(parents=True, exist_ok=True)
             (session.path / path).write_text(text)

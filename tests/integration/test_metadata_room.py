@@ -25,7 +25,7 @@ def debian(root: Path, cache: Path) -> Iterator[Chroot]:
     """A Debian in which a file passes for a partition."""
     needs("mmdebstrap")
     with Chroot(package_chroot.machine_base(root, cache)) as session:
-        session.copy_in(root / f"failover/system{ROOM}", ROOM)
+        session.copy_in(root / f"node/failover{ROOM}", ROOM)
         blockdev = '#!/bin/sh\necho $(($(stat --format %s "$2") / 512))\n'
         files.write_file(session.path / "usr/sbin/blockdev", blockdev, mode=0o755)
         yield session

@@ -66,7 +66,7 @@ def mkinitrd(root: Path, kernel: qualified_kernels.QualifiedKernel) -> Run:
     ) -> subprocess.CompletedProcess[str]:
         surroundings = {"PATH": os.environ["PATH"], "PYTHONPATH": str(root / "src"), "OPENSSI_ROOT": str(top), **env}
         return subprocess.run(
-            [sys.executable, root / "sbin/mkinitrd", "-k", kernel.abi, *arguments],
+            [sys.executable, root / "node/mkinitrd/usr/sbin/mkinitrd", "-k", kernel.abi, *arguments],
             env=surroundings, cwd=cwd or top, umask=umask, capture_output=True, text=True, check=False,
         )  # fmt: skip
 

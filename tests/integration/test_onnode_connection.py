@@ -15,7 +15,7 @@ from support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.integration
 
-ONNODE = ROOT / "bin/onnode"
+ONNODE = ROOT / "node/tools/usr/bin/onnode"
 PLACED = f"{ONNODE} --or-here 2"
 
 
@@ -37,7 +37,7 @@ def tree(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         (root / "usr/lib/openssi/ssh_config").write_text(
             f"ProxyCommand /usr/sbin/sshd -i -f {root}/sshd_config 2>/dev/null\nIdentityFile {root}/key\n"
             "PreferredAuthentications publickey\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n"
-            + (ROOT / "node/usr/lib/openssi/ssh_config").read_text()
+            + (ROOT / "node/tools/usr/lib/openssi/ssh_config").read_text()
         )
         monkeypatch.setenv("OPENSSI_ROOT", name)
         monkeypatch.setenv("OPENSSI_LOADLEVEL", "1")

@@ -33,7 +33,9 @@ PATH=/usr/local/sbin:$PATH
 
 def test_a_directory_whose_whole_filesystem_would_be_open_is_not_exported() -> None:
     needs("unshare", "findmnt")
-    withdrawn = run.output([*unshare("--mount"), "sh", "-ec", _EXPORTED, ROOT / "cvip/serve-nfs"], timeout=PATIENCE_S)
+    withdrawn = run.output(
+        [*unshare("--mount"), "sh", "-ec", _EXPORTED, ROOT / "node/cvip/usr/lib/openssi/serve-nfs"], timeout=PATIENCE_S
+    )
     assert withdrawn.decode().splitlines() == [
         "192.0.2.0/24:/srv/a b",
         "192.0.2.0/24:/srv/part",

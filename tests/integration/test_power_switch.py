@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from support import package_chroot
 from support.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
-from support.tools import ROOT, needs
+from support.tools import HA_RUNTIME, ROOT, needs
 
 from openssi_build.upstream.chroot import Chroot
 
-AGENT = ROOT / "failover/layer/usr/sbin/fence_power"
+AGENT = HA_RUNTIME / "usr/sbin/fence_power"
 TRIAL = "usr/lib/openssi/beside-busybox"
 
 
@@ -24,7 +24,7 @@ def debian(root: Path, cache: Path) -> Iterator[Chroot]:
     with Chroot(package_chroot.machine_base(root, cache)) as session:
         session.copy_in(AGENT, "/fence_power")
         (session.path / TRIAL).parent.mkdir(exist_ok=True)
-        shutil.copy(ROOT / "failover/system" / TRIAL, session.path / TRIAL)
+        shutil.copy(ROOT / "node/failover" / TRIAL, session.path / TRIAL)
         yield session
 
 

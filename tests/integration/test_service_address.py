@@ -47,7 +47,7 @@ def test_the_service_address_comes_back_whatever_removes_it(tmp_path: Path) -> N
     cluster = configuration.load_cluster(make_cluster(tmp_path))
     with (tmp_path / configuration.TABLE).open("a") as table:
         table.write("126\tfaulty\n")  # a node's line is none of its business
-    program = [sys.executable, str(ROOT / "node/usr/lib/openssi/hold-service-address")]
+    program = [sys.executable, str(ROOT / "node/tools/usr/lib/openssi/hold-service-address")]
     run.run(
         [*unshare("--net", "--pid"), "sh", "-c", _CHANGES, "sh", *program],
         env={"OPENSSI_ROOT": str(tmp_path), "PYTHONPATH": str(ROOT / "src"), "service": cluster.service_address},
@@ -68,7 +68,7 @@ def test_another_machine_with_the_service_address_is_named(tmp_path: Path) -> No
     settings = make_cluster(tmp_path / "root") / configuration.SETTINGS
     settings.write_text(settings.read_text().replace("10.0.0.254", "10.0.0.7"))
     neighbours = ["sh", str(ROOT / "tests/support/programs/neighbours.sh"), str(tmp_path)]
-    program = ["sh", "-c", f"set -- {sys.executable} {ROOT}/node/usr/lib/openssi/hold-service-address\n{_TAKEN}"]
+    program = ["sh", "-c", f"set -- {sys.executable} {ROOT}/node/tools/usr/lib/openssi/hold-service-address\n{_TAKEN}"]
     mac = run.output(
         [*unshare("--net", "--pid"), *neighbours, *program],
         env={"OPENSSI_ROOT": str(tmp_path / "root"), "PYTHONPATH": str(ROOT / "src"), "log": str(tmp_path / "log")},

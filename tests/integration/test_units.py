@@ -12,7 +12,7 @@ from openssi.core import run
 
 pytestmark = pytest.mark.integration
 
-_UNITS = ROOT / "node/usr/lib/systemd/system"
+_UNITS = ROOT / "node/tools/usr/lib/systemd/system"
 # Reads the table, says that it has, and goes on until it may end: the table changes meanwhile.
 _SERVICE = "ExecStart=sh -c 'x=$(cat /run/table); : >/run/started; until [ -e /run/end ]; do sleep 0.1; done; echo $x >/run/seen'"
 
@@ -53,7 +53,7 @@ except KeyboardInterrupt:
 
 
 @pytest.mark.parametrize(
-    "unit", [ROOT / "cvip/systemd/openssi-cvip.service", _UNITS / "openssi-service-address.service"]
+    "unit", [ROOT / "node/cvip/usr/lib/systemd/system/openssi-cvip.service", _UNITS / "openssi-service-address.service"]
 )
 def test_the_programs_by_which_a_daemon_removes_its_address_are_not_killed(unit: Path, tmp_path: Path) -> None:
     needs("unshare", "systemctl", "taskset")
@@ -66,7 +66,7 @@ def test_the_programs_by_which_a_daemon_removes_its_address_are_not_killed(unit:
 
 def test_the_daemon_of_the_cvip_is_left_out_only_where_the_settings_name_none(tmp_path: Path) -> None:
     needs("unshare", "systemctl")
-    lines = (ROOT / "cvip/systemd/openssi-cvip.service").read_text().splitlines()
+    lines = (ROOT / "node/cvip/usr/lib/systemd/system/openssi-cvip.service").read_text().splitlines()
     (condition,) = [line for line in lines if line.startswith("ExecCondition=")]
     (tmp_path / "set.toml").write_text('interface = "eth0"\ncvip = "192.0.2.1"\n')
     (tmp_path / "none.toml").write_text('interface = "eth0"\n# cvip = "192.0.2.1"\n')
@@ -85,14 +85,7 @@ _WITHOUT_LIMITS = {
 
 
 def _list_units(*, oneshot: bool) -> list[Path]:
-    directories = [
-        _UNITS,
-        ROOT / "cvip/systemd",
-        ROOT / "loadlevel",
-        ROOT / "netboot/systemd",
-        ROOT / "failover/system/usr/lib/systemd/system",
-    ]
-    units = [unit for directory in directories for unit in directory.glob("*.service")]
+    units = ROOT.glob("node/*/usr/lib/systemd/system/*.service")
     return sorted(unit for unit in units if ("Type=oneshot" in unit.read_text()) == oneshot)
 
 

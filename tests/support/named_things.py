@@ -67,7 +67,7 @@ def _commands(root: Path, text: str) -> Iterator[str]:
         for flag in re.findall(r" --([a-z-]+)", words):
             if flag not in known[task]:
                 yield f"inv {task} --{flag}"
-    ours = {path.name for where in ("bin", "sbin") for path in (root / where).iterdir()}
+    ours = {path.name for path in root.glob("node/*/usr/*bin/*")}
     for name in re.findall(r"(?<![\w./-])(ssi-[a-z]+)\b(?![.(-])", text):
         if name not in ours:
             yield name

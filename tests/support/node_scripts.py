@@ -9,7 +9,7 @@ from openssi.core import run
 from support.tools import ROOT
 from support.waiting import PATIENCE_S
 
-NODE = ROOT / "node"
+NODE = ROOT / "node/tools"
 
 
 def make_node_tree(root: Path) -> Path:

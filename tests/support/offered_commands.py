@@ -60,9 +60,9 @@ def _describe_task(task: Any) -> Iterator[tuple[str, str]]:
 
 
 def list_commands(tree: Path) -> Sections:
-    """Return a section for each command in bin and sbin of ``tree``."""
+    """Return a section for each command of the nodes in ``tree``; until 3.0.0 they lay in bin and sbin."""
     sections = {}
-    for path in sorted([*tree.glob("bin/*"), *tree.glob("sbin/*")], key=lambda path: path.name):
+    for path in sorted([*tree.glob("*bin/*"), *tree.glob("node/*/usr/*bin/*")], key=lambda path: path.name):
         text = path.read_text()
         if text.startswith("#!/bin/sh"):
             patterns = " ".join(re.findall(r"(?m)^ +(-[-a-z |']+)\)", text))

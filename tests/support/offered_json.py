@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from support.offered_commands import Sections, load_tasks
@@ -134,6 +135,6 @@ def _find_start(source: _Source, tree: Path, kind: str, name: str) -> _Function:
     if kind == "task":
         body = inspect.unwrap(load_tasks(tree)[name].body)
     else:
-        stub = next(tree.glob(f"*bin/{name}")).read_text()
+        stub = next(chain(tree.glob(f"*bin/{name}"), tree.glob(f"node/*/usr/*bin/{name}"))).read_text()
         body = pkgutil.resolve_name(re.findall(r"from (\S+) import main", stub)[0] + ":main")
     return next(one for one in source.functions[body.__name__] if one.module.samefile(inspect.getfile(body)))

@@ -23,7 +23,7 @@ from openssi.core.errors import Error
 from openssi.initrd import cpio, failover_layer
 from support import clusters
 from support.commands import run_command
-from support.tools import ROOT
+from support.tools import HA_DATA
 
 SETTINGS = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
 MEMBERS = b"1 10.0.0.1 1\n2 10.0.0.2 1\n3 10.0.0.3 0\n"
@@ -62,9 +62,7 @@ class Engine:
     def start(self, online: str) -> None:
         settings = failover_settings.read_failover_settings(self.root)
         assert settings
-        texts = failover_settings.engine_files(
-            configuration.load_cluster(self.root), settings, ROOT / "failover/templates"
-        )
+        texts = failover_settings.engine_files(configuration.load_cluster(self.root), settings, HA_DATA / "templates")
         self.view = f"{texts[failover_settings.MEMBERS]}{texts[failover_settings.LAYER_SETTINGS]}{online} "
         self.orders.clear()
 
@@ -87,7 +85,7 @@ def play_engine(tree: Path, monkeypatch: pytest.MonkeyPatch) -> Engine:
     def pack_layer(_: Path, texts: dict[str, str], **__: object) -> bytes:
         return cpio.pack_cpio([cpio.file_entry(name, text.encode()) for name, text in texts.items()], date=0)
 
-    shutil.copytree(ROOT / "failover", tree / failover_layer.DATA, ignore=shutil.ignore_patterns("layer", "system"))
+    shutil.copytree(HA_DATA, tree / failover_layer.DATA, ignore=shutil.ignore_patterns("layer"))
     (tree / "etc/fstab").touch()
     engine = Engine(tree)
     engine.start("node1 node2 node3")

@@ -81,13 +81,13 @@ def masked_on_a_node(tree: Path, directory: Path) -> set[str]:
     for path in ("run/ssi", "usr/lib/openssi"):
         (tree / path).mkdir(parents=True, exist_ok=True)
     for name in ("services", "every-node"):
-        (tree / "usr/lib/openssi" / name).write_text((ROOT / "node/usr/lib/openssi" / name).read_text())
+        (tree / "usr/lib/openssi" / name).write_text((ROOT / "node/tools/usr/lib/openssi" / name).read_text())
     (tree / "run/ssi/nodenum").write_text("2\n")
     (tree / "run/ssi/role").write_text("node\n")
     out = [directory / name for name in ("normal", "early", "late")]
     for place in out:
         place.mkdir()
-    generator = ROOT / "node/usr/lib/systemd/system-generators/openssi-generator"
+    generator = ROOT / "node/tools/usr/lib/systemd/system-generators/openssi-generator"
     subprocess.run(
         [generator, *out], env={"OPENSSI_ROOT": str(tree), "PATH": "/usr/bin:/bin"}, check=True, timeout=PATIENCE_S
     )

@@ -11,6 +11,10 @@ import pytest
 from openssi.core import run
 
 ROOT = Path(__file__).resolve().parents[2]
+HA_DATA = ROOT / "node/failover/usr/share/openssi/failover"
+HA_RUNTIME = HA_DATA / "layer"
+# Of the nodes: the command of openssi-witness is for a machine outside of the cluster.
+STUBS = sorted(path for path in ROOT.glob("node/*/usr/*bin/*") if path.name != "openssi-witness")
 
 
 def needs(*programs: str) -> None:

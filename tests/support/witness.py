@@ -20,7 +20,7 @@ fetch() { python3 /srv/fetch_keys.py "$@" 2>&1; }
 
 def run_beside_witness(debian: Chroot, script: str) -> str:
     """Install the witness's command, and return the output of a shell ``script`` that may call ``fetch``; once for a chroot."""
-    debian.copy_in(ROOT / "witness/openssi-witness", "/usr/sbin/openssi-witness")
+    debian.copy_in(ROOT / "node/witness/usr/sbin/openssi-witness", "/usr/sbin/openssi-witness")
     debian.copy_in(ROOT / "src/openssi", "/srv/openssi")
     debian.copy_in(ROOT / "tests/support/programs/fetch_keys.py", "/srv/fetch_keys.py")
     env = {"QNETD": read_qnetd_line(ROOT)}

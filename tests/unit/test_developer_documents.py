@@ -51,7 +51,9 @@ def test_a_release_has_one_version(root: Path) -> None:
     assert tomllib.loads((root / "pyproject.toml").read_text())["project"]["version"] == version
     assert re.findall(r"^## (\S+)", (root / "NEWS.md").read_text(), re.MULTILINE)[0] == version
     assert openssi.__version__ == version
-    printed = subprocess.run([root / "bin/onnode", "--version"], capture_output=True, text=True, check=True)
+    printed = subprocess.run(
+        [root / "node/tools/usr/bin/onnode", "--version"], capture_output=True, text=True, check=True
+    )
     assert printed.stdout == f"onnode (OpenSSI) {version}\n"
 
 

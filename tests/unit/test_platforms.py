@@ -148,7 +148,7 @@ def test_no_other_module_names_an_architecture_or_a_release() -> None:
 
 
 def test_the_program_of_local_boot_devices_has_its_loaders_from_the_row() -> None:
-    text = (ROOT / "node/usr/lib/openssi/make-bootable").read_text()
+    text = (ROOT / "node/tools/usr/lib/openssi/make-bootable").read_text()
     named = {word for file in AMD64.disk for word in (file.path, file.name, file.package)} | {AMD64.grub_bios}
     assert [word for word in named if word in text] == []
     variables = dict(line.split("=") for line in localboot.loader_variables(AMD64))

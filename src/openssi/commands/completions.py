@@ -1,6 +1,6 @@
 """Completions for bash, generated from the parsers when the packages are built: completions DIRECTORY STUB...
 
-A STUB is a file of bin/ or sbin/; its completion is written to DIRECTORY under its name.
+A STUB is a file of node/PACKAGE/usr/bin or sbin; its completion is written to DIRECTORY under its name.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class TftpPlan:
 def template_directory() -> Path:
     """Return the directory of the boot templates: in the toolchain's wheel, in the checkout, or as the package installs it."""
     module = Path(__file__).resolve()
-    places = (module.with_name("templates"), module.parents[3] / "netboot")
+    places = (module.with_name("templates"), module.parents[3] / "node/netboot/usr/share/openssi/netboot")
     return next(filter(Path.is_dir, places), Path("/usr/share/openssi/netboot"))
 
 

@@ -144,7 +144,7 @@ def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
         env = {"OPENSSI_ROOT": name, "PYTHONPATH": str(root / "src"), "PATH": f"{root / 'bin'}:{run.PATH}"}
         addresses = ["-w", f"10.0.0.[2-{NODES - 1}]", "-f", str(parallel_commands.FAN_OUT), "-o", f"-F {client}"]
         commands: dict[str, list[str | Path]] = {
-            "onall": [sys.executable, root / "bin/onall", "--others", "true"],
+            "onall": [sys.executable, root / "node/tools/usr/bin/onall", "--others", "true"],
             "clush": [Path(sys.executable).with_name("clush"), "-S", *addresses, "true"],
         }
         seconds: dict[str, list[float]] = {title: [] for title in commands}
@@ -158,7 +158,7 @@ def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
 
 
 def _wall(root: Path, words: tuple[str, ...], env: dict[str, str]) -> float:
-    program = next(path for path in (root / "bin" / words[0], root / "sbin" / words[0]) if path.exists())
+    program = next(root.glob(f"node/*/usr/*bin/{words[0]}"))
     start_time = time.monotonic()
     status, _, err = run.run_status([sys.executable, program, *words[1:]], env=env, timeout=PATIENCE_S)
     took = time.monotonic() - start_time
@@ -235,7 +235,12 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
     """Return the time that the library of load levelling adds to each program, also against an empty library, and to each exec."""
     with chroot.Chroot(make_build_chroot(project)) as session:
         programs = [f"src/openssi_build/bench/{name}" for name in ("exec_costs.py", "exec_calls.py", "exec_pairs.c")]
-        for path in ("loadlevel/loadlevel.c", "loadlevel/Makefile", "loadlevel/stay", *programs):
+        for path in (
+            "src/loadlevel/loadlevel.c",
+            "src/loadlevel/Makefile",
+            "node/loadlevel/usr/lib/openssi/loadlevel/stay",
+            *programs,
+        ):
             session.copy_in(project.root / path, f"/bench/{Path(path).name}")
         session.copy_in(project.root / "src/openssi", "/bench/openssi")
         session.run(["make", "-C", "/bench", "CFLAGS=-O2 -fstack-protector-strong", "LDFLAGS=-Wl,-z,relro"])
@@ -286,8 +291,8 @@ def measure_flooded_onnode(project: Project) -> BenchRow:
 @contextmanager
 def _open_onnode_chroot(project: Project) -> Iterator[chroot.Chroot]:
     with chroot.Chroot(project.chroot_base(["iproute2", "nftables", "openssh-server", "python3"])) as session:
-        session.copy_in(project.root / "bin/onnode", "/usr/bin/onnode")
-        session.copy_in(project.root / "node/usr/lib/openssi/ssh_config", "/usr/lib/openssi/ssh_config")
+        session.copy_in(project.root / "node/tools/usr/bin/onnode", "/usr/bin/onnode")
+        session.copy_in(project.root / "node/tools/usr/lib/openssi/ssh_config", "/usr/lib/openssi/ssh_config")
         yield session
 
 

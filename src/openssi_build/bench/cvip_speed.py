@@ -53,7 +53,7 @@ def measure_cvip(project: Project) -> list[BenchRow]:
         Chroot(project.chroot_base(sorted({*packages, *_PACKAGES}))) as session,
         tempfile.TemporaryDirectory(prefix="openssi-bench-") as name,
     ):
-        for path in ("cvip", "src", "tests/support/programs/cvip_nodes.sh", "tests/support/programs/cvip_peer.py"):
+        for path in ("node/cvip", "src", "tests/support/programs/cvip_nodes.sh", "tests/support/programs/cvip_peer.py"):
             session.copy_in(project.root / path, f"/{Path(path).name}")
         session.run(["python3", "-m", "compileall", "-q", "/src/openssi"])
         with debian_machine.run_debian_machine(kernel, session, Path(name), _MODULES, extra=clock) as machine:

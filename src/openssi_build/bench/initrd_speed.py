@@ -132,7 +132,7 @@ def _furnish(project: Project, chroot: Chroot, kernel: qualified_kernels.Qualifi
     for firmware in inputs.firmware:
         chroot.copy_in(firmware, "/usr/lib/firmware")
     chroot.copy_in(root / "src/openssi", "/usr/lib/python3/dist-packages/openssi")
-    chroot.copy_in(root / "sbin/mkinitrd", "/usr/sbin/mkinitrd")
+    chroot.copy_in(root / "node/mkinitrd/usr/sbin/mkinitrd", "/usr/sbin/mkinitrd")
     chroot.copy_in(root / "initrd", "/usr/share/openssi/initrd")
     chroot.run(["python3", "-m", "compileall", "-q", "/usr/lib/python3/dist-packages/openssi"])
     scratch = chroot.path / _SCRATCH

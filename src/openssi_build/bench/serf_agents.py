@@ -22,7 +22,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi_build.bench.measure import PATIENCE_S
 
-PROGRAM = Path(__file__).resolve().parents[3] / "node/usr/lib/openssi/membership"
+PROGRAM = Path(__file__).resolve().parents[3] / "node/tools/usr/lib/openssi/membership"
 _TICKS = os.sysconf("SC_CLK_TCK")
 _LOOPS = 6  # the load of the machine while losses are detected
 _VARIABLE = re.compile(r"\$(?:\{(\w+)[^}]*\}|(\w+))")

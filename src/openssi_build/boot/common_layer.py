@@ -18,6 +18,7 @@ from openssi_build.cache import make_once_checked
 from openssi_build.packages import source_package
 from openssi_build.packages.depends import read_depends
 from openssi_build.project import Project
+from openssi_build.sources import HA_DATA
 from openssi_build.upstream.debian_packages import DebianPackage
 
 _RECIPE = 1  # part of the key in the cache: raise it when _build() changes its result
@@ -68,9 +69,9 @@ def _build(project: Project, names: list[str], directory: Path) -> None:
         tree, ours = Path(closed).resolve() / "debian", Path(closed) / "openssi"
         source_package.export_tree(project.sources, ours, {}, 0)  # the files that our packages have, and no others
         owners = _unpack(debs, tree)
-        contents = failover_layer.read_common_files(tree, ours / "failover", project.platform)
+        contents = failover_layer.read_common_files(tree, ours / HA_DATA, project.platform)
         relative = (name.lstrip("/") for name in contents)
-        paths = {(tree / name).resolve() for name in relative if not (ours / "failover/layer" / name).exists()}
+        paths = {(tree / name).resolve() for name in relative if not (ours / HA_DATA / "layer" / name).exists()}
     directory.mkdir()
     files.write_file(directory / _IMAGE, failover_layer.pack_files(contents))
     files.write_file(directory / _PACKAGES, "\n".join(sorted({owners[path] for path in paths & owners.keys()})))

@@ -22,6 +22,7 @@ from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.lab.machines import TCG_ARGUMENTS, Lab, machine_mac
 from openssi_build.project import Project
 from openssi_build.settings import InitrdSettings
+from openssi_build.sources import HA_DATA
 
 DISK = "0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"  # the root's filesystem
 FURTHER = "UUID=5d0a7c5e-93a1-4b7e-8a55-0a5d1f0c2b11"  # one that moves with the root
@@ -131,8 +132,8 @@ def make_root(
     for node in nodes:
         (top / f"cluster/node{node.number}").mkdir()
     shutil.copy(assembly.find_busybox(debian), top / "bin/busybox")
-    shutil.copy(project.sources / "failover/system/usr/lib/openssi/in-layer", top)
-    shutil.copy(project.sources / "node/usr/lib/tmpfiles.d/openssi.conf", top / "tmpfiles.conf")
+    shutil.copy(project.sources / "node/failover/usr/lib/openssi/in-layer", top)
+    shutil.copy(project.sources / "node/tools/usr/lib/tmpfiles.d/openssi.conf", top / "tmpfiles.conf")
     for name in run.output([top / "bin/busybox", "--list"]).decode().split():
         if name != "busybox":
             (top / "bin" / name).symlink_to("busybox")
@@ -224,7 +225,7 @@ def make_members(
     ``boards`` is the list of management boards; the machines reach them on the host.
     """
     kernel = qualified_kernels.fetch_kernel(project)
-    module_lines = (project.sources / "failover/modules").read_text().splitlines()
+    module_lines = (project.sources / HA_DATA / "modules").read_text().splitlines()
     drivers = [
         *(line for line in module_lines if line and not line.startswith("#")),
         "virtio_net",
@@ -236,13 +237,13 @@ def make_members(
     top = lab.directory / "root"
     files.write_file(top / bmc.BOARDS, boards, mode=0o600)
     cluster = configuration.load_cluster(top)
-    texts = failover_settings.engine_files(cluster, settings, project.sources / "failover/templates")
+    texts = failover_settings.engine_files(cluster, settings, project.sources / HA_DATA / "templates")
     outside = bool(boards or settings.witness_host)
     if outside:
         texts["lib/openssi/hooks/before-root/card"] = _CARD
     layer, key, image = (lab.directory / name for name in ("layer.img", "key.img", "initrd.img"))
     programs = enable.list_programs(top, settings)
-    layer.write_bytes(failover_layer.pack_layer(debian, texts, project.sources / "failover", programs))
+    layer.write_bytes(failover_layer.pack_layer(debian, texts, project.sources / HA_DATA, programs))
     key.write_bytes(enable.pack_secrets(top))
     inputs = inputs._replace(overlays=(layer, key))
     image.write_bytes(assembly.pack_initrd(inputs, assembly.plan_initrd(inputs)))

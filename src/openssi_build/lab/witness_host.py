@@ -26,7 +26,7 @@ def make_witness_keys(debian: Chroot) -> None:
 
 def read_qnetd_line(checkout: Path) -> str:
     """Return the command line by which openssi-witness starts the daemon."""
-    unit = (checkout / "witness/corosync-qnetd.service.d/openssi-witness.conf").read_text()
+    unit = (checkout / "node/witness/usr/lib/systemd/system/corosync-qnetd.service.d/openssi-witness.conf").read_text()
     return unit.rpartition("ExecStart=")[2].splitlines()[0].replace(" $COROSYNC_QNETD_OPTIONS", "")
 
 

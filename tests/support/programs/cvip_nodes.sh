@@ -4,7 +4,7 @@
 # reader may set, as the daemon's program. With $own_kernel the daemons get the kernel's events.
 export PYTHONPATH="${PYTHONPATH:-/src}"
 nodes=${nodes:-/nodes}
-serve_cvip=${serve_cvip:-/cvip/serve-cvip}
+serve_cvip=${serve_cvip:-/cvip/usr/lib/openssi/serve-cvip}
 export serve_cvip
 
 # on N COMMAND...: run it there

@@ -8,7 +8,12 @@ _TYPED = re.compile(r"mkinitrd((?: -[^\n]*)?)(?:[\s,&]|and|then)+ssi-ksync")
 
 
 def test_the_images_of_all_kernels_are_renewed_for_nodes_may_boot_any() -> None:
-    files = [*(ROOT / "initrd").rglob("*"), *(ROOT / "src/openssi").rglob("*.py"), ROOT / "docs/INSTALL.md"]
+    files = [
+        *(ROOT / "initrd").rglob("*"),
+        *(ROOT / "node/mkinitrd").rglob("*"),
+        *(ROOT / "src/openssi").rglob("*.py"),
+        ROOT / "docs/INSTALL.md",
+    ]
     options = {
         str(path.relative_to(ROOT)): words
         for path in files

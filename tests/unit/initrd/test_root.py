@@ -22,7 +22,7 @@ def test_a_node_notes_the_kernel_that_it_has_booted(tmp_path: Path) -> None:
 
 
 def test_the_init_node_reads_the_last_line_without_a_newline(tmp_path: Path) -> None:
-    script = (ROOT / "node/usr/share/initramfs-tools/scripts/init-bottom/openssi").read_text()
+    script = (ROOT / "node/tools/usr/share/initramfs-tools/scripts/init-bottom/openssi").read_text()
     script = script.replace("/run/ssi", f"{tmp_path}/run/ssi")
     for directory in ("cluster/node1/srv/own", "cluster/self", "cluster/etc", "srv/own", "etc/openssi"):
         (tmp_path / directory).mkdir(parents=True)

@@ -25,7 +25,7 @@ def prepare_agent(tmp_path: Path) -> list[str]:
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)
     (tmp_path / "bin/serf").chmod(0o755)
-    script = (ROOT / "node/usr/lib/openssi/membership").read_text()
+    script = (ROOT / "node/tools/usr/lib/openssi/membership").read_text()
     script = re.sub(r"(?<=[ <>=\"])/(?=(cluster|etc|run|var)/)", f"{tmp_path}/", script)
     return ["sh", "-c", f"systemctl() {{ :; }}\nPATH={tmp_path}/bin:$PATH\n{script}"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 
 from openssi.core import run
 
@@ -39,7 +39,7 @@ def test_a_member_waits_only_for_one_that_another_has(
     for index, answers in enumerate(rounds):
         for number, text in answers.items():
             (tmp_path / f"{index}-{number}").write_text(text)
-    script = (ROOT / "failover/layer/lib/failover/await-links").read_text()
+    script = (HA_RUNTIME / "lib/failover/await-links").read_text()
     script = script.replace(" >/dev/kmsg", "").replace("/etc/", "./")
     argv = ["sh", "-c", _NETWORK + script, "await-links", "1", "eth0"]
     *said, last = run.output(argv, cwd=tmp_path).decode().splitlines()
@@ -48,6 +48,6 @@ def test_a_member_waits_only_for_one_that_another_has(
 
 @pytest.mark.parametrize(("quorum", "answer"), [("true", "node2 joined\n"), ("false", "")])
 def test_only_the_majority_names_its_members(quorum: str, answer: str) -> None:
-    script = (ROOT / "failover/layer/lib/failover/www/cgi-bin/joined").read_text()
+    script = (HA_RUNTIME / "lib/failover/www/cgi-bin/joined").read_text()
     script = script.replace("corosync-quorumtool", quorum).replace("/lib/failover/list-joined", "echo node2 joined")
     assert run.output(["sh", "-c", f"{script}\ntrue"]).decode().partition("\r\n\r\n")[2] == answer

@@ -260,7 +260,7 @@ def test_what_an_administrator_runs_beside_the_cluster_is_not_masked_on_the_init
     unit: str, tree: Path, tmp_path: Path
 ) -> None:
     # ssi-create masks what NFS version 3 needs, unless the machine uses it; our dnsmasq leaves other cards alone
-    policy(tree, (ROOT / "node" / services.SHIPPED).read_text())
+    policy(tree, (ROOT / "node/tools" / services.SHIPPED).read_text())
     as_node(tree, 1, "init")
     assert unit not in generate(tree, tmp_path)[1]
     as_node(tree, 2, "node")

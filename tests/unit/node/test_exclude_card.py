@@ -9,7 +9,7 @@ from support.tools import ROOT
 
 from openssi.core import run
 
-PROGRAM = ROOT / "failover/system/usr/lib/openssi/exclude-card"
+PROGRAM = ROOT / "node/failover/usr/lib/openssi/exclude-card"
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 
 from openssi.core import run
 
@@ -32,7 +32,7 @@ REPORT = """<current_dc present="true" with_quorum="true"/>
 def test_the_reason_is_named(tmp_path: Path, ban: str, banned: int, maintenance: str, reason: str) -> None:
     (tmp_path / "report").write_text(REPORT.format(ban=ban, banned=banned, maintenance=maintenance))
     (tmp_path / "failover.members").write_text("1 10.0.0.1 1\n2 10.0.0.2 1\n3 10.0.0.3 0\n")
-    script = (ROOT / "failover/layer/lib/failover/explain-wait").read_text().replace("/etc/", "./")
+    script = (HA_RUNTIME / "lib/failover/explain-wait").read_text().replace("/etc/", "./")
     printed = run.output(["sh", "-c", f"crm_mon() {{ cat report; }}\n{script}"], cwd=tmp_path).decode()
     line = f"no node can serve the root: node 1 is down, node 2 {reason} (see README.hardmounts)\n"
     assert printed == (line if reason else "")

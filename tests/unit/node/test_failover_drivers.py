@@ -10,7 +10,7 @@ from support.tools import ROOT
 
 from openssi.core import files, run
 
-PROGRAM = ROOT / "failover/system/usr/lib/openssi/failover-drivers"
+PROGRAM = ROOT / "node/failover/usr/lib/openssi/failover-drivers"
 LAYER = "usr/share/openssi/failover/layer/lib/failover"
 
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 
 from openssi.core import files, run
 
-PROGRAM = ROOT / "failover/layer/lib/failover/find-disk"
+PROGRAM = HA_RUNTIME / "lib/failover/find-disk"
 # It notes what it reads. Each device has the name, unless it is wiped.
 BLKID = """#!/bin/sh
 shift 6

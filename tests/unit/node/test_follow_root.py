@@ -7,7 +7,7 @@ import pytest
 from support.node_scripts import NODE, as_node, make_node_tree, script
 from support.tools import ROOT
 
-FOLLOW = ROOT / "failover/system/usr/lib/openssi/follow-root"
+FOLLOW = ROOT / "node/failover/usr/lib/openssi/follow-root"
 RELOAD, CHRONY, START = "daemon-reload", "--no-block try-restart chrony", "--no-block start cron.service"
 JOBS = "list-jobs --no-legend"
 # The files slow, cut-short, refuses, deaf and ending in the tree make it a busy systemd.

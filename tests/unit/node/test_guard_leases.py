@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 
 from openssi.core import run
 
@@ -36,7 +36,7 @@ def test_who_is_fenced(roles: str, own: int, missed: list[int], fenced: bool, tm
         "links": [f"nodeid: {n}: disconnected" for n, role in members.items() if role == "-" or n in missed],
     }.items():
         (tmp_path / name).write_text("".join(f"{line}\n" for line in lines))
-    script = (ROOT / "failover/layer/lib/failover/guard-leases").read_text().partition("\nnoted=")[0]
+    script = (HA_RUNTIME / "lib/failover/guard-leases").read_text().partition("\nnoted=")[0]
     script = script.replace("/etc/", "./").replace("/lib/failover/list-joined", "cat joined")
     script = script.replace("corosync-cfgtool -s", "cat links")
     script += f"\nask_corosync\nfor seconds in 60 120; do ! is_in_the_way {missed[0]} $seconds || echo $seconds; done"

@@ -9,7 +9,7 @@ from support.tools import ROOT
 
 from openssi.core import files, run
 
-PROGRAM = ROOT / "failover/system/usr/share/initramfs-tools/scripts/local-block/openssi-failover"
+PROGRAM = ROOT / "node/failover/usr/share/initramfs-tools/scripts/local-block/openssi-failover"
 # A partition with metadata is a file in $OPENSSI_ROOT/dev, with lines TAG=VALUE.
 BLKID = """#!/bin/sh
 cd "$OPENSSI_ROOT/dev"

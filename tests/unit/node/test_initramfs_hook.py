@@ -9,7 +9,7 @@ from support.tools import ROOT
 
 from openssi.core import run
 
-HOOK = "node/usr/share/initramfs-tools/hooks/openssi"
+HOOK = "node/tools/usr/share/initramfs-tools/hooks/openssi"
 
 
 @pytest.mark.parametrize(("role", "status"), [("node", 1), ("init", 0), ("", 0)])

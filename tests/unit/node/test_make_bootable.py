@@ -17,7 +17,7 @@ from openssi.cluster.config.configuration import Cluster, ClusterSettings
 from openssi.core.platforms import ARCHITECTURES
 from openssi.netboot.kernel_images import KernelImage
 
-PROGRAM = ROOT / "node/usr/lib/openssi/make-bootable"
+PROGRAM = ROOT / "node/tools/usr/lib/openssi/make-bootable"
 ESP = "c12a7328-f81f-11d2-ba4b-00a0c93ec93b"
 LINUX = "0fc63daf-8483-4772-8e79-3d69d8477de4"
 SHIM = "usr/lib/shim/shimx64.efi.signed"

@@ -34,9 +34,9 @@ def place(tmp_path: Path) -> Path:
 
 def report(place: Path, event: str) -> None:
     """Call the program as the agent does for ``event`` of node 2."""
-    script = (ROOT / "node/usr/lib/openssi/member-event").read_text()
+    script = (ROOT / "node/tools/usr/lib/openssi/member-event").read_text()
     script = script.replace("/usr/lib/openssi/record-transitions", f"{place}/bin/record")
-    script = script.replace("/usr/lib/openssi/", f"{ROOT}/node/usr/lib/openssi/")
+    script = script.replace("/usr/lib/openssi/", f"{ROOT}/node/tools/usr/lib/openssi/")
     for directory in ("/run/", "/cluster/"):
         script = script.replace(f" {directory}", f" {place}{directory}").replace(
             f"<{directory}", f"<{place}{directory}"

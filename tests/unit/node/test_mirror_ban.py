@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 from support.waiting import PATIENCE_S
 
 from openssi.core import run
@@ -35,7 +35,7 @@ def test_a_late_check_does_not_lift_the_ban(tmp_path: Path) -> None:
         "drbd": " 0: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate",
     }.items():
         (tmp_path / name).write_text(f"{line}\n")
-    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().partition("\ncase $1 in")[0]
+    script = (HA_RUNTIME / "lib/failover/mirror").read_text().partition("\ncase $1 in")[0]
     for directory in ("/etc/", "/var/run/", "/run/ssi/", "/proc/"):
         script = script.replace(directory, "./")
     run.run(["sh", "-c", script.replace("/dev/kmsg", "kmsg") + RACE], cwd=tmp_path, timeout=PATIENCE_S)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 
 from openssi.core import run
 
@@ -21,7 +21,7 @@ def run_mirror(directory: Path, report: str, *words: str) -> tuple[int, str]:
     """Return the exit status of the layer's program and its calls of drbdsetup, if /proc/drbd has ``report``."""
     (directory / "failover.mirror").write_text("1 10.0.0.1 a b e f\n2 10.0.0.2 c d g internal\n")
     (directory / "drbd").write_text(report)
-    script = (ROOT / "failover/layer/lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
+    script = (HA_RUNTIME / "lib/failover/mirror").read_text().replace("drbdsetup-84", "echo")
     script = script.replace("/lib/failover/find-disk", "find_disk")
     for name in ("/dev/", "/etc/", "/proc/", "/run/ssi/"):
         script = script.replace(name, "./")

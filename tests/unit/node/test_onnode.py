@@ -18,7 +18,7 @@ from support.waiting import PATIENCE_S
 import openssi
 from openssi.cluster.loadlevel import program_table
 
-ONNODE = ROOT / "bin/onnode"
+ONNODE = ROOT / "node/tools/usr/bin/onnode"
 
 # The words behind the options are the address and the command line.
 SSH = """#!/bin/sh

@@ -41,7 +41,7 @@ def test_an_upgrade_on_the_init_node_reaches_the_others_and_never_fails(
         (tmp_path / name).chmod(0o755)
     (tmp_path / "role").write_text(f"{role}\n")
     (tmp_path / "calls").touch()
-    script = (ROOT / "node/usr/lib/openssi/renew-nodes").read_text().replace("/run/ssi/role", f"{tmp_path}/role")
+    script = (ROOT / "node/tools/usr/lib/openssi/renew-nodes").read_text().replace("/run/ssi/role", f"{tmp_path}/role")
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     assert run.run_status(["sh", "-c", script], env=environment, timeout=PATIENCE_S) == (0, b"", report)
     assert (tmp_path / "calls").read_text() == calls

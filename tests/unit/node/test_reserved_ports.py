@@ -5,7 +5,7 @@ import re
 import pytest
 from support.tools import ROOT
 
-_UNITS = "node/usr/lib/systemd/system"
+_UNITS = "node/tools/usr/lib/systemd/system"
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,7 @@ _UNITS = "node/usr/lib/systemd/system"
         (f"{_UNITS}/user.slice.d/openssi.conf", "Slice"),
         (f"{_UNITS}/cron.service.d/openssi.conf", "Service"),
         (f"{_UNITS}/atd.service.d/openssi.conf", "Service"),
-        ("loadlevel/openssi-guests.service", "Service"),
+        ("node/loadlevel/usr/lib/systemd/system/openssi-guests.service", "Service"),
     ],
 )
 def test_the_units_of_users_deny_the_ports_of_the_cluster(path: str, section: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import HA_RUNTIME
 from support.waiting import PATIENCE_S
 
 from openssi.core import run
@@ -38,7 +38,7 @@ def test_the_device_registers_after_the_members_have_met(
 ) -> None:
     (tmp_path / "failover.members").write_text("".join(f"{n} 10.0.0.{n} 1\n" for n in range(1, members + 1)))
     (tmp_path / "failover.conf").write_text(f"patience=11\nevery={every}\nmembers={members}\n")
-    script = (ROOT / "failover/layer/lib/failover/run-qdevice").read_text()
+    script = (HA_RUNTIME / "lib/failover/run-qdevice").read_text()
     script = script.replace("corosync-", "corosync_").replace("/etc/", "./").replace("/var/run/", "./")
     argv = ["sh", "-c", _COROSYNC + script, "run-qdevice", alone]
     assert run.output(argv, cwd=tmp_path, timeout=PATIENCE_S).decode().splitlines() == events

@@ -183,11 +183,12 @@ def test_a_kernel_that_is_chosen_or_that_another_node_runs_is_not_removed(
         (tmp_path / command).write_text(f"#!/bin/sh\necho '{json.dumps(answer)}'\n")
         (tmp_path / command).chmod(0o755)
     env = {"OPENSSI_ROOT": str(tmp_path), "PATH": f"{tmp_path}:{run.PATH}"}
-    result = run.run_status([root / "node/etc/kernel/prerm.d/zz-openssi", version], env=env, timeout=PATIENCE_S)
+    result = run.run_status([root / "node/tools/etc/kernel/prerm.d/zz-openssi", version], env=env, timeout=PATIENCE_S)
     assert (result[0], result[2].decode().strip()) == (status, words)
     upgrade = env | {"DEB_MAINT_PARAMS": "upgrade 6.12.1-2"}
     assert (
-        run.run_status([root / "node/etc/kernel/prerm.d/zz-openssi", version], env=upgrade, timeout=PATIENCE_S)[0] == 0
+        run.run_status([root / "node/tools/etc/kernel/prerm.d/zz-openssi", version], env=upgrade, timeout=PATIENCE_S)[0]
+        == 0
     )
 
 
@@ -200,7 +201,7 @@ def test_the_boot_image_goes_with_its_kernel_and_stays_through_an_upgrade(
     (tmp_path / "rm").write_text(f'#!/bin/sh\necho "$@" >{tmp_path}/removed\n')
     (tmp_path / "rm").chmod(0o755)
     env = {"DEB_MAINT_PARAMS": parameters, "PATH": f"{tmp_path}:{run.PATH}"}
-    run.run([root / "initrd/etc/kernel/postrm.d/zz-openssi", "6.12.1-none"], env=env, timeout=PATIENCE_S)
+    run.run([root / "node/mkinitrd/etc/kernel/postrm.d/zz-openssi", "6.12.1-none"], env=env, timeout=PATIENCE_S)
     assert (tmp_path / "removed").exists() == removed
 
 

@@ -1,6 +1,6 @@
 """Further filesystems that move with the root: the lines of /etc/fstab with ``chard``, OpenSSI's "cluster hard mount".
 
-ssi-failover checks them and writes MOVED_LIST, from which the node that serves the root mounts them below it: see failover/layer/lib/failover.
+ssi-failover checks them and writes MOVED_LIST, from which the node that serves the root mounts them below it: see mount-disks in the HA runtime.
 """
 
 from __future__ import annotations

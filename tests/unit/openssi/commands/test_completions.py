@@ -6,11 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import STUBS
 
 from openssi.commands import completions
 
-STUBS = sorted([*(ROOT / "bin").iterdir(), *(ROOT / "sbin").iterdir()])
 SCRIPT = """
 . "$1"; shift
 COMP_WORDS=("$@"); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); COMPREPLY=()

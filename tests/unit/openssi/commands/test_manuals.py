@@ -6,12 +6,11 @@ import re
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import ROOT, STUBS
 
 from openssi.commands.completions import stub_table
 
 ALIASES = {"openssi-config-node": "ssi-addnode"}
-STUBS = sorted([*(ROOT / "bin").iterdir(), *(ROOT / "sbin").iterdir()])
 _TERM = re.compile(r"^(\*\*\\?-.*)\n: ", re.MULTILINE)
 _OPTION = re.compile(r"\*\*\\?(-[-\w]+)\*\*")
 

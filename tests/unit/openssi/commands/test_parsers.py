@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.commands import invoke
-from support.tools import ROOT
+from support.tools import ROOT, STUBS
 
 import openssi
 from openssi.cluster.membership import load_figures
@@ -46,18 +46,20 @@ def test_every_command_has_the_common_options_and_a_help_for_each(module: str) -
 
 
 def test_every_stub_has_help_and_version() -> None:
-    for stub in [*(ROOT / "bin").iterdir(), *(ROOT / "sbin").iterdir()]:
+    for stub in STUBS:
         assert {"--help", "--version"} <= set(stub_table(stub).options), stub.name
 
 
 @pytest.mark.parametrize("name", ["ssi-addnode", "openssi-config-node"])
 def test_the_old_name_of_ssi_addnode_is_its_own(name: str) -> None:
-    version = run.output([sys.executable, ROOT / "sbin" / name, "--version"], env={"PYTHONPATH": str(ROOT / "src")})
+    version = run.output(
+        [sys.executable, *ROOT.glob(f"node/*/usr/sbin/{name}"), "--version"], env={"PYTHONPATH": str(ROOT / "src")}
+    )
     assert version.decode() == f"{name} (OpenSSI) {openssi.__version__}\n"
 
 
 def test_every_internal_program_has_help_and_version() -> None:
-    stubs = [path for path in (ROOT / "node/usr/lib/openssi").iterdir() if b"call_main(" in path.read_bytes()]
+    stubs = [path for path in (ROOT / "node/tools/usr/lib/openssi").iterdir() if b"call_main(" in path.read_bytes()]
     assert {"exchange-loads", "hold-service-address", "record-transitions", "refresh"} <= {stub.name for stub in stubs}
     for stub in stubs:
         assert {"--help", "--version"} <= set(stub_table(stub).options), stub.name
@@ -137,6 +139,6 @@ def test_a_variable_that_switches_the_log_off_loads_nothing(value: str, loaded: 
 @pytest.mark.parametrize(("value", "printed"), [("1", True), ("0", False)])
 def test_the_environment_switches_the_log_of_commands_on(value: str, printed: bool, cluster_tree: Path) -> None:
     environment = {"PATH": "/usr/bin:/bin", "PYTHONPATH": str(ROOT / "src"), "OPENSSI_ROOT": str(cluster_tree)}
-    argv = [sys.executable, str(ROOT / "bin/onall"), "-t", "9", "true"]
+    argv = [sys.executable, str(ROOT / "node/tools/usr/bin/onall"), "-t", "9", "true"]
     result = subprocess.run(argv, env={**environment, "OPENSSI_DEBUG": value}, capture_output=True, text=True)
     assert ("+ exec timeout" in result.stderr) is printed

@@ -134,7 +134,7 @@ def test_an_image_lacks_the_microcode_of_a_new_kind_of_processor_until_it_is_mad
 
 
 def test_the_readme_beside_the_hooks_is_none() -> None:
-    assert find_hooks(ROOT / "initrd/etc/mkinitrd/hooks") == {}
+    assert find_hooks(ROOT / "node/mkinitrd/etc/mkinitrd/hooks") == {}
 
 
 BROKEN: dict[str, tuple[Callable[[Path], object], str]] = {
@@ -238,7 +238,7 @@ def test_a_cache_that_was_changed_is_no_matter(
 
 @pytest.mark.parametrize("own", ["", "echo done"])
 def test_dkms_makes_images_again_after_the_command_that_an_administrator_gave_it(own: str) -> None:
-    configuration = ROOT / "initrd/etc/dkms/framework.conf.d/openssi.conf"
+    configuration = ROOT / "node/mkinitrd/etc/dkms/framework.conf.d/openssi.conf"
     script = 'post_transaction=$2; . "$1"; . "$1"; echo "$post_transaction"'  # dkms reads it twice
     command = run.output(["sh", "-euc", script, "sh", configuration, own], timeout=60).decode()
     assert command.startswith(f"{own or ':'}; ")
@@ -310,6 +310,7 @@ def test_the_command_spends_no_time_on_collecting_its_imports() -> None:
         "atexit.register(lambda: print(gc.get_freeze_count() > 5000)); exec(open(sys.argv.pop()).read())"
     )
     output = run.output(
-        [sys.executable, "-B", "-c", script, "--version", ROOT / "sbin/mkinitrd", ROOT / "src"], timeout=60
+        [sys.executable, "-B", "-c", script, "--version", ROOT / "node/mkinitrd/usr/sbin/mkinitrd", ROOT / "src"],
+        timeout=60,
     )
     assert output.endswith(b"True\n")

@@ -26,7 +26,10 @@ def test_lint_looks_at_new_files_and_at_none_that_git_ignores(tmp_path: Path) ->
 
 
 def test_the_hooks_of_the_initrd_are_shellchecked_with_the_part_that_runs_them(root: Path) -> None:
-    hooks = {*root.glob("failover/layer/lib/openssi/hooks/*/*"), root / "initrd/parts/hooks.sh"}
+    hooks = {
+        *root.glob("node/failover/usr/share/openssi/failover/layer/lib/openssi/hooks/*/*"),
+        root / "initrd/parts/hooks.sh",
+    }
     assert len(hooks) > 1
     assert hooks <= set(checks.lint_commands(root)["shellcheck"])
 

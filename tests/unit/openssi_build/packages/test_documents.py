@@ -60,7 +60,7 @@ def test_readme_names_places_that_are_there(root: Path) -> None:
 
 
 def test_every_command_of_ours_that_a_document_names_exists(root: Path) -> None:
-    ours = {path.name for where in ("bin", "sbin") for path in (root / where).iterdir()}
+    ours = {path.name for path in root.glob("node/*/usr/*bin/*")}
     heads = [re.search(r"^(\S.*) - ", path.read_text(), re.MULTILINE) for path in (root / "docs/man").iterdir()]
     pages = {name for head in heads if head for name in head[1].split(", ")}
     for path in documents(root):

@@ -283,7 +283,7 @@ def test_ports_mounts_and_delegations_of_a_running_init_node_are_checked(
 
 
 def test_the_daemons_of_a_node_are_among_the_units_that_are_checked() -> None:
-    units = (ROOT / "node/usr/lib/systemd/system").glob("*.service")
+    units = (ROOT / "node/tools/usr/lib/systemd/system").glob("*.service")
     assert {unit.name for unit in units if "Restart=always" in unit.read_text()} <= set(health.UNITS)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support import clusters
-from support.tools import ROOT
+from support.tools import HA_DATA, ROOT
 
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
@@ -132,7 +132,7 @@ def test_a_partition_without_a_signature_is_not_empty_while_it_is_in_use(
 ) -> None:
     (tmp_path / "sys/class/block/b2/holders" / holder).mkdir(parents=True)
     tools = "blkid() { echo 1; }; wipefs() { :; }; blockdev() { echo 9999999; }\n"
-    script = tools + (ROOT / "failover/system/usr/lib/openssi/mirror-disks").read_text()
+    script = tools + (ROOT / "node/failover/usr/lib/openssi/mirror-disks").read_text()
     argv = ["sh", "-c", script, "sh", "empty", "/dev/b1", "/dev/b2", "4096"]
     status, _, errors = run.run_status(argv, env={"OPENSSI_ROOT": str(tmp_path)})
     assert status == bool(says) and says in errors
@@ -169,7 +169,7 @@ def test_no_copy_is_kept_from_before_or_left_to_the_second_node(cluster: Cluster
 def test_the_volumes_of_a_running_engine_are_not_numbered_again(cluster: Cluster) -> None:
     def view(texts: Sequence[str]) -> engine_members.EngineView:
         settings = drbd.find_copies(cluster, SHARED, texts)
-        layer = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")
+        layer = failover_settings.engine_files(cluster, settings, HA_DATA / "templates")
         return engine_members.parse_engine_view(layer[failover_settings.LAYER_SETTINGS])
 
     running = view([*BOTH, *FURTHER])
@@ -194,7 +194,7 @@ def test_a_running_cluster_fills_only_the_copy_that_is_named_and_keeps_the_order
             f"1 blockdev --getsize64 {device}",
             f"2 /usr/lib/openssi/mirror-disks empty {disk}1 {disk}2 4096 make",
         ]
-    lines = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")["etc/failover.mirror"]
+    lines = failover_settings.engine_files(cluster, settings, HA_DATA / "templates")["etc/failover.mirror"]
     assert lines.replace("PARTUUID=", "") == "1 10.0.0.1 61-01 61-02 64-01 64-02\n2 10.0.0.2 67-01 67-02 66-01 66-02\n"
     with pytest.raises(Error, match="/srv cannot get its first copies while"):
         drbd.find_copies(cluster, without, FURTHER[1:])
@@ -237,7 +237,7 @@ def test_what_a_node_refuses_is_said_with_its_number(cluster: Cluster, monkeypat
 def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: list[str]) -> None:
     settings = drbd.find_copies(cluster, SHARED, BOTH)
     assert asked
-    texts = failover_settings.engine_files(cluster, settings, ROOT / "failover/templates")
+    texts = failover_settings.engine_files(cluster, settings, HA_DATA / "templates")
     assert texts["etc/failover.mirror"].splitlines() == [
         "1 10.0.0.1 PARTUUID=61-01 PARTUUID=61-02",
         "2 10.0.0.2 PARTUUID=62-01 PARTUUID=62-02",

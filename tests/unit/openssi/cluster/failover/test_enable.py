@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 from support import clusters
-from support.tools import ROOT
+from support.tools import HA_DATA
 
 from openssi.cluster.boot import boot_services, localboot
 from openssi.cluster.config import configuration
@@ -28,7 +28,7 @@ from openssi.initrd.image_settings import read_image_settings
 from openssi.netboot.kernel_images import KernelImage
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
-TEMPLATES = ROOT / "failover/templates"
+TEMPLATES = HA_DATA / "templates"
 COPIES = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support import clusters
-from support.tools import ROOT
+from support.tools import HA_DATA
 
 from openssi.cluster.config import configuration
 from openssi.cluster.failover import enable
@@ -79,7 +79,7 @@ def test_the_engine_asks_a_board_before_it_waits_for_the_watchdog_and_gets_the_p
     keys = []
     for text in ("", LIST):
         write_boards(root, text)
-        texts = failover_settings.engine_files(configuration.load_cluster(root), settings, ROOT / "failover/templates")
+        texts = failover_settings.engine_files(configuration.load_cluster(root), settings, HA_DATA / "templates")
         assert ("fencing-topology" in texts["etc/failover.cib"]) == bool(text)
         assert "secret" not in "".join(texts.values())
         image = enable.pack_secrets(root)

@@ -93,8 +93,8 @@ def test_a_list_that_can_t_be_used_is_an_error(tree: Path) -> None:
 
 
 def test_the_shipped_lists_level_the_shell_and_keep_the_tools_of_a_node(root: Path, tree: Path) -> None:
-    (tree / placement.STAY).write_text((root / "loadlevel/stay").read_text())
-    (tree / placement.LIST).write_text((root / "loadlevel/loadlevellist").read_text())
+    (tree / placement.STAY).write_text((root / "node/loadlevel/usr/lib/openssi/loadlevel/stay").read_text())
+    (tree / placement.LIST).write_text((root / "node/loadlevel/usr/lib/openssi/loadlevel/loadlevellist").read_text())
     names = plan_program_table(tree, LoadlevelSettings(), 1)
     assert {"+bash-ll", "-make", "-onnode", "-ssh", "-mktemp", "-dpkg-deb", "-pidof"} <= set(names)
 
