@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
-from support import shell_state
-from support.file_times import FileTimes, ProcessorClock
-from support.progress import Progress
+from support.runner import shell_state
+from support.runner.file_times import FileTimes, ProcessorClock
+from support.runner.progress import Progress
 from support.tools import ROOT, needs
 from xdist.scheduler import LoadFileScheduling
 
 if TYPE_CHECKING:
     from openssi_build.project import Project
 
-pytest.register_assert_rewrite("support.guide_walk", "support.member_stages", "support.tour")
+pytest.register_assert_rewrite("support.machines.guide_walk", "support.ha.member_stages", "support.machines.tour")
 
 # How long an example takes says how busy the machine is. CI has the same examples each time; other runs have new ones, and fewer.
 hypothesis.settings.register_profile(
@@ -38,23 +38,23 @@ _LONGEST = (
     "boot/test_failover.py",
     "boot/test_netboot_uefi.py",
     "boot/test_netboot_failures.py",
-    "integration/test_newcomer.py",
+    "integration/toolchain/test_newcomer.py",
     "boot/test_cvip.py",
-    "integration/test_ci.py",
+    "integration/toolchain/test_ci.py",
     "boot/test_initrd.py",
     "boot/test_netboot_media.py",
     "boot/test_local_boot.py",
     "boot/test_netboot_pxe.py",
-    "integration/test_repository_clients.py",
-    "integration/test_publish.py",
-    "integration/test_verify_beside.py",
-    "integration/test_install.py",
-    "integration/test_reproduce.py",
-    "integration/test_initrd_kernels.py",
-    "integration/test_cluster_killed.py",
-    "integration/test_apt_rules.py",
-    "integration/test_publish_beside_others.py",
-    "integration/test_repository_writers.py",
+    "integration/clients/test_repository_clients.py",
+    "integration/publish/test_publish.py",
+    "integration/publish/test_verify_beside.py",
+    "integration/cluster/test_install.py",
+    "integration/packages/test_reproduce.py",
+    "integration/images/test_initrd_kernels.py",
+    "integration/cluster/test_cluster_killed.py",
+    "integration/clients/test_apt_rules.py",
+    "integration/publish/test_publish_beside_others.py",
+    "integration/repository/test_repository_writers.py",
 )
 
 
@@ -137,7 +137,7 @@ def cache() -> Path:
 @pytest.fixture(scope="session")
 def project(root: Path, cache: Path) -> Project:
     """The checkout as the tasks open it, with the settings as they are shipped; its messages are dropped."""
-    from support.checkout import read_shipped_settings
+    from support.toolchain.checkout import read_shipped_settings
 
     from openssi.core.config import parse_toml
     from openssi_build.project import Project

@@ -7,9 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, FLAVOURS, NODES, NetbootDirectory, describe_flavours
+from support.machines.network_boots import CARDS, FLAVOURS, NODES, NetbootDirectory, describe_flavours
+from support.machines.tour import Tour, open_tour
 from support.tools import needs
-from support.tour import Tour, open_tour
 
 from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi.netboot import media

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import package_chroot
+from support.cluster import package_chroot
 from support.tools import HA_RUNTIME, ROOT, needs
 
 from openssi.cluster.etc import derived_files

@@ -6,7 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
+from support.cluster import package_chroot
+from support.ha import lost_server
 from support.tools import needs
 
 from openssi.cluster.ha.failover_settings import FailoverSettings

@@ -12,8 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import made_up_card, nfs_server
-from support.nfs_server import TIMEOUT
+from support.images import made_up_card
+from support.machines import nfs_server
+from support.machines.nfs_server import TIMEOUT
 from support.tools import exhaustive_except, needs
 
 from openssi.core import run

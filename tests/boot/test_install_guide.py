@@ -7,10 +7,10 @@ import time
 from pathlib import Path
 
 import pytest
-from support import started_units
-from support.guide_walk import guide_cluster
+from support.cluster import started_units
+from support.machines.guide_walk import guide_cluster
+from support.machines.tour import UPGRADED, Tour, failed_units
 from support.tools import needs
-from support.tour import UPGRADED, Tour, failed_units
 
 from openssi_build.lab import disk_contents, disk_image, machines
 from openssi_build.lab.walk import BOOT_S, PROMPT

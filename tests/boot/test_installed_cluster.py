@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 import pytest
-from support.guide_walk import guide_cluster
-from support.outside_client import CVIP
-from support.tour import Tour
+from support.machines.guide_walk import guide_cluster
+from support.machines.outside_client import CVIP
+from support.machines.tour import Tour
 
 from openssi.core.qemu import GUEST_ARGUMENTS
 from openssi_build.lab import machines

@@ -11,11 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.checkout import clone
-from support.guide_walk import guide_cluster
+from support.machines.guide_walk import guide_cluster
+from support.machines.tour import Tour
 from support.terminal import on_a_terminal
+from support.toolchain.checkout import clone
 from support.tools import ROOT, needs
-from support.tour import Tour
 from support.waiting import eventually
 
 from openssi.core import run

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.network_boots import NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
+from support.machines.network_boots import NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
 from support.tools import exhaustive_except, needs
 
 from openssi.cluster.boot import localboot

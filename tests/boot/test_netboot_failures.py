@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.network_boots import NO_IPV6, NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
+from support.machines.network_boots import NO_IPV6, NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up
 from support.tools import exhaustive_except
 from support.waiting import eventually
 

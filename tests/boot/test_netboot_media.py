@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up, without_dhcp
+from support.machines.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up, without_dhcp
 
 from openssi.core.qemu import Machine
 from openssi.netboot import media

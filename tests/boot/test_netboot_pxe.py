@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up
+from support.machines.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up
 
 from openssi_build.lab.isolated_server import BootServer, netdev_words
 

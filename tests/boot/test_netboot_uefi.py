@@ -5,7 +5,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.network_boots import NO_IPV6, NODES, TIMEOUT, NetbootDirectory, card, machine, uefi, up, without_dhcp
+from support.machines.network_boots import (
+    NO_IPV6,
+    NODES,
+    TIMEOUT,
+    NetbootDirectory,
+    card,
+    machine,
+    uefi,
+    up,
+    without_dhcp,
+)
 from support.tools import exhaustive_except
 
 from openssi.core.errors import Error

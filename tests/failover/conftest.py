@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.installed_members import Members, make_debian_disk
+from support.ha.installed_members import Members, make_debian_disk
+from support.machines.tour import open_tour
 from support.tools import needs
-from support.tour import open_tour
 
 from openssi_build.lab import guide
 from openssi_build.project import Project

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support import package_chroot
-from support.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more, wait_in_layer
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more, wait_in_layer
+from support.ha.member_watch import Watch
 from support.tools import needs
 
 from openssi.cluster.ha.failover_settings import FailoverSettings

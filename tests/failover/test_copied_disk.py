@@ -7,9 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.member_consoles import switch_all_off, type_in_layer, wait_for_more
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.member_consoles import switch_all_off, type_in_layer, wait_for_more
+from support.ha.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support import planted_upgrade
-from support.publishing import web_server
+from support.machines import planted_upgrade
+from support.machines.tour import Tour, open_tour
+from support.repository.publishing import web_server
 from support.tools import ROOT, needs
-from support.tour import Tour, open_tour
 
 from openssi_build.lab import disk_image, machines, trial
 from openssi_build.lab.walk import BOOT_S, PROMPT

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
-from support import package_chroot
-from support.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more, wait_in_layer
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha.member_consoles import ask_layer, find_server, type_in_layer, wait_for_more, wait_in_layer
+from support.ha.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 

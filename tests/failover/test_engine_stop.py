@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from support import package_chroot
-from support.member_consoles import expect_no_reset, find_server
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha.member_consoles import expect_no_reset, find_server
+from support.ha.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
 

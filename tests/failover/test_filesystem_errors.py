@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import package_chroot
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha.member_consoles import (
     ask_layer,
     find_server,
     switch_all_off,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from support import package_chroot
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha.member_consoles import (
     ask_layer,
     find_server,
     type_in_layer,

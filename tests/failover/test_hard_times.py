@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from support import package_chroot
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha.member_consoles import (
     ask_layer,
     expect_no_reset,
     find_server,
@@ -16,7 +16,7 @@ from support.member_consoles import (
     wait_for_more,
     wait_for_writers,
 )
-from support.member_watch import Watch
+from support.ha.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S
 

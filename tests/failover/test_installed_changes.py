@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.installed_members import Members
-from support.member_stages import failover_on
-from support.tour import empty
+from support.ha.installed_members import Members
+from support.ha.member_stages import failover_on
+from support.machines.tour import empty
 
 from openssi.cluster.ha.failover_settings import IN_LAYER
 from openssi_build.lab import machines

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.installed_members import Members
-from support.member_stages import three_servers
-from support.outside_client import CVIP, LOGIN
+from support.ha.installed_members import Members
+from support.ha.member_stages import three_servers
+from support.machines.outside_client import CVIP, LOGIN
 
 from openssi_build.lab.walk import BOOT_S, PROMPT
 

@@ -6,8 +6,8 @@ import re
 from collections import Counter
 
 import pytest
-from support.installed_members import Members
-from support.member_stages import failover_on, three_servers
+from support.ha.installed_members import Members
+from support.ha.member_stages import failover_on, three_servers
 
 from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.walk import BOOT_S

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support import nfs_suites
-from support.installed_members import Members
-from support.member_stages import two_nodes_with_own_disks
+from support.ha import nfs_suites
+from support.ha.installed_members import Members
+from support.ha.member_stages import two_nodes_with_own_disks
 
 from openssi_build.lab.installed_members import NUMBERS
 from openssi_build.lab.walk import BOOT_S

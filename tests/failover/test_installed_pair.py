@@ -6,10 +6,10 @@ import shlex
 import time
 
 import pytest
-from support import planted_upgrade
-from support.installed_members import Members
-from support.member_consoles import wait_for_more
-from support.member_stages import two_nodes_with_own_disks
+from support.ha.installed_members import Members
+from support.ha.member_consoles import wait_for_more
+from support.ha.member_stages import two_nodes_with_own_disks
+from support.machines import planted_upgrade
 from support.waiting import eventually
 
 from openssi.cluster.ha.bmc import BOARDS

@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import package_chroot
-from support.installed_members import Members
+from support.cluster import package_chroot
+from support.ha.installed_members import Members
 from support.servers import free_port
 
 from openssi.cluster.ha.failover_settings import IN_LAYER, FailoverSettings

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.installed_members import Members
-from support.member_stages import failover_on
+from support.ha.installed_members import Members
+from support.ha.member_stages import failover_on
 
 from openssi_build.lab.installed_members import NUMBERS
 

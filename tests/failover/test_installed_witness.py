@@ -6,8 +6,8 @@ import re
 from dataclasses import replace
 
 import pytest
-from support.installed_members import HOME, Members
-from support.member_stages import two_nodes
+from support.ha.installed_members import HOME, Members
+from support.ha.member_stages import two_nodes
 
 from openssi.cluster.ha.iscsi import LOGIN
 from openssi.core import run

@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 import pytest
-from support import package_chroot
+from support.cluster import package_chroot
+from support.machines.tour import empty
 from support.tools import needs
-from support.tour import empty
 from support.waiting import PATIENCE_S
 
 from openssi.cluster.failover import enable

@@ -6,9 +6,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_more, wait_for_writers
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.member_consoles import find_server, switch_all_off, type_in_layer, wait_for_more, wait_for_writers
+from support.ha.member_watch import Watch
 from support.tools import needs
 
 from openssi.cluster.ha.failover_settings import FailoverSettings

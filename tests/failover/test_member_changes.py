@@ -8,8 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.member_consoles import (
     ask_layer,
     find_server,
     switch_all_off,

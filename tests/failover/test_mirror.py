@@ -8,9 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.faulty_switch import run_switch
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.faulty_switch import run_switch
+from support.ha.member_consoles import (
     ask_layer,
     find_server,
     list_written,
@@ -21,9 +22,9 @@ from support.member_consoles import (
     wait_for_writers,
     wait_in_layer,
 )
-from support.member_copies import replay_journal, wait_for_equal_copies
-from support.member_watch import Watch
-from support.partitions import play_partition
+from support.ha.member_copies import replay_journal, wait_for_equal_copies
+from support.ha.member_watch import Watch
+from support.ha.partitions import play_partition
 from support.tools import needs
 from support.waiting import PATIENCE_S
 

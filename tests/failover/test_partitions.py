@@ -10,12 +10,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.faulty_switch import FaultySwitch, run_switch
-from support.management_board import PASSWORD, USER, started_board
-from support.member_consoles import find_server, is_alive, list_servers, switch_all_off, type_in_layer
-from support.member_watch import Watch
-from support.partitions import MEETING_S, PAIRS, ROLES, TRIED, play_partition
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.faulty_switch import FaultySwitch, run_switch
+from support.ha.management_board import PASSWORD, USER, started_board
+from support.ha.member_consoles import find_server, is_alive, list_servers, switch_all_off, type_in_layer
+from support.ha.member_watch import Watch
+from support.ha.partitions import MEETING_S, PAIRS, ROLES, TRIED, play_partition
 from support.tools import needs
 
 from openssi.cluster.ha.failover_settings import FailoverSettings

@@ -7,8 +7,9 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
 from support.tools import needs
 from support.waiting import eventually
 

@@ -12,10 +12,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support import append_log, lost_server, package_chroot
-from support.member_consoles import find_server, list_written, read_consoles, switch_all_off
-from support.member_copies import replay_journal, wait_for_equal_copies
-from support.member_watch import Watch
+from support.cluster import package_chroot
+from support.ha import append_log, lost_server
+from support.ha.member_consoles import find_server, list_written, read_consoles, switch_all_off
+from support.ha.member_copies import replay_journal, wait_for_equal_copies
+from support.ha.member_watch import Watch
 from support.tools import needs
 
 from openssi.cluster.failover.enable import MIRROR_DRIVER

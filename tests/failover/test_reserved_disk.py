@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support import package_chroot
+from support.cluster import package_chroot
 from support.tools import HA_RUNTIME, needs
 from support.waiting import PATIENCE_S
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.installed_members import Members
-from support.member_stages import failover_on, failover_with_cvip
-from support.outside_client import ADDRESS, CVIP
+from support.ha.installed_members import Members
+from support.ha.member_stages import failover_on, failover_with_cvip
+from support.machines.outside_client import ADDRESS, CVIP
 
 from openssi.cluster.ha.failover_settings import IN_LAYER
 from openssi_build.lab import machines

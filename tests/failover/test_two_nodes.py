@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.member_consoles import (
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.member_consoles import (
     expect_no_reset,
     find_server,
     switch_all_off,

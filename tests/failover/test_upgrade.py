@@ -7,11 +7,11 @@ from collections.abc import Collection
 from pathlib import Path
 
 import pytest
-from support.earlier_clusters import FirstReleaseTour, open_release, three_members, three_nodes
-from support.installed_members import Members, make_debian_disk
-from support.named_releases import read_named_releases
+from support.ha.installed_members import Members, make_debian_disk
+from support.machines.tour import Tour
+from support.releases.earlier_clusters import FirstReleaseTour, open_release, three_members, three_nodes
+from support.releases.named_releases import read_named_releases
 from support.tools import needs
-from support.tour import Tour
 
 import openssi
 from openssi.core import files

@@ -8,14 +8,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import lost_server, package_chroot
-from support.faulty_switch import run_switch
-from support.member_consoles import ask_layer, find_server, switch_all_off, wait_for_engine, wait_for_more
-from support.member_watch import Watch
-from support.partitions import MEETING_S
+from support.cluster import package_chroot
+from support.ha import lost_server
+from support.ha.faulty_switch import run_switch
+from support.ha.member_consoles import ask_layer, find_server, switch_all_off, wait_for_engine, wait_for_more
+from support.ha.member_watch import Watch
+from support.ha.partitions import MEETING_S
+from support.ha.witness import run_beside_witness
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
-from support.witness import run_beside_witness
 
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core.qemu import Machine

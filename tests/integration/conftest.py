@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.gpg_signer import EphemeralSigner
-from support.publishing import End, SignedRepository, object_server, ssh_server, web_server
+from support.repository.gpg_signer import EphemeralSigner
+from support.repository.publishing import End, SignedRepository, object_server, ssh_server, web_server
 from support.tools import exhaustive_except, needs
 
 from openssi_build import settings

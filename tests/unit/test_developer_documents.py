@@ -8,7 +8,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from support import named_things
+from support.toolchain import named_things
 
 import openssi
 from openssi_build.packages import source_package

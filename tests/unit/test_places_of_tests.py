@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
-from support.sources import list_imports
+from support.toolchain.sources import list_imports
 from support.tools import ROOT
 
 _TESTS = ROOT / "tests"

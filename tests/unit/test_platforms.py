@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.sources import parse_source
+from support.toolchain.sources import parse_source
 from support.tools import ROOT
 
 from openssi.cluster.boot import localboot

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from support.sources import parse_source
+from support.toolchain.sources import parse_source
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -6,10 +6,10 @@ import re
 from pathlib import Path
 
 import pytest
-from support import clusters, machine_tree
-from support.commands import run_command
-from support.named_releases import RECORDS, read_named_releases
-from support.recorded_clusters import make_machine, restore_cluster
+from support.cluster import clusters, machine_tree
+from support.cluster.commands import run_command
+from support.releases.named_releases import RECORDS, read_named_releases
+from support.releases.recorded_clusters import make_machine, restore_cluster
 
 from openssi.cluster.config import configuration
 from openssi.cluster.etc import journal

@@ -6,10 +6,10 @@ import argparse
 
 import pytest
 from debian.debian_support import Version
-from support.named_releases import RECORDS, describe_sources, read_named_releases
-from support.offered_commands import Sections, describe_parser
-from support.offered_python import takes_same_calls
-from support.offers import KINDS, find_broken_offers, format_offers, list_offers, parse_offers
+from support.releases.named_releases import RECORDS, describe_sources, read_named_releases
+from support.releases.offered_commands import Sections, describe_parser
+from support.releases.offered_python import takes_same_calls
+from support.releases.offers import KINDS, find_broken_offers, format_offers, list_offers, parse_offers
 from support.tools import ROOT
 
 RELEASES = read_named_releases()

@@ -12,7 +12,7 @@ import pytest
 from invoke.collection import Collection
 from invoke.context import Context
 from invoke.tasks import task
-from support.tasks import tasks_by_name
+from support.toolchain.tasks import tasks_by_name
 from support.tools import ROOT
 
 import openssi

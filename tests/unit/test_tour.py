@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.tour import failed_units
+from support.machines.tour import failed_units
 
 _LINE = "* a.service loaded failed failed An example\n"
 

@@ -6,7 +6,7 @@ import io
 from pathlib import Path
 
 import pytest
-from support.checkout import read_shipped_settings
+from support.toolchain.checkout import read_shipped_settings
 from support.tools import ROOT
 
 from openssi_build.dev import host_packages, python_tools

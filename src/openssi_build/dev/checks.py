@@ -91,9 +91,9 @@ def find_actionlint(project: Project) -> Path | None:
 
 # The tests of each part of inv fuzz, the option for how often, and its default.
 _RANDOM_TESTS = {
-    "repository": ("tests/integration/test_mutated_repository.py", "--mutations", 20_000),
-    "packages": ("tests/integration/test_generated_packages.py", "--packages", 1000),
-    "writers": ("tests/integration/test_killed_operations.py", "--kills", 1000),
+    "repository": ("tests/integration/publish/test_mutated_repository.py", "--mutations", 20_000),
+    "packages": ("tests/integration/packages/test_generated_packages.py", "--packages", 1000),
+    "writers": ("tests/integration/repository/test_killed_operations.py", "--kills", 1000),
     "failover": ("tests/failover/test_random_losses.py", "--losses", 50),
 }
 # Of the random inputs, without --exhaustive; that has the defaults of tests/conftest.py.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[3] / "src")]
 
-from support.publishing import ssh_server  # noqa: E402
+from support.repository.publishing import ssh_server  # noqa: E402
 
 from openssi.core import run  # noqa: E402
 from openssi.core.errors import Error  # noqa: E402

@@ -14,8 +14,8 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[3] / "src")]
 
-from support.gpg_signer import EphemeralSigner  # noqa: E402
-from support.repositories import SmallRepository  # noqa: E402
+from support.repository.gpg_signer import EphemeralSigner  # noqa: E402
+from support.repository.repositories import SmallRepository  # noqa: E402
 
 from openssi_build.repository.image_versions import PublishedImages  # noqa: E402
 

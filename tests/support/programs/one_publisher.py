@@ -8,8 +8,8 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[3] / "src")]
 
-from support.gpg_signer import EphemeralSigner  # noqa: E402
-from support.publishing import SignedRepository  # noqa: E402
+from support.repository.gpg_signer import EphemeralSigner  # noqa: E402
+from support.repository.publishing import SignedRepository  # noqa: E402
 
 from openssi.core.errors import Error  # noqa: E402
 from openssi_build import settings  # noqa: E402

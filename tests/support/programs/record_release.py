@@ -1,6 +1,6 @@
 """Name a commit as a release, and record what it offers: record_release.py COMMIT [KIND...].
 
-It writes tests/releases; run it with the Python of out/venv. Without a KIND of support.offers all are recorded.
+It writes tests/releases; run it with the Python of out/venv. Without a KIND of support.releases.offers all are recorded.
 """
 
 import sys
@@ -10,14 +10,14 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(TESTS), str(TESTS.parent / "src")]
 # In a process of its own, which imports the release's packages.
-_LIST = "import pathlib, sys; from support.offers import *; print(format_offers(list_offers(pathlib.Path.cwd(), sys.argv[1:] or KINDS)), end='')"
+_LIST = "import pathlib, sys; from support.releases.offers import *; print(format_offers(list_offers(pathlib.Path.cwd(), sys.argv[1:] or KINDS)), end='')"
 
 
 def main(name: str, *kinds: str) -> None:
     """Write the list of offers and the files of a cluster, then the release's table."""
     import tomlkit
-    from support.named_releases import NAMED, RECORDS, describe_sources, export_commit
-    from support.recorded_clusters import record_cluster
+    from support.releases.named_releases import NAMED, RECORDS, describe_sources, export_commit
+    from support.releases.recorded_clusters import record_cluster
 
     from openssi.core import files, run
 

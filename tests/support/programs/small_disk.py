@@ -13,7 +13,7 @@ from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[2]), str(Path(__file__).resolve().parents[3] / "src")]
 
-from support.repositories import SmallRepository  # noqa: E402
+from support.repository.repositories import SmallRepository  # noqa: E402
 
 from openssi.core import run  # noqa: E402
 from openssi.core.errors import Error  # noqa: E402

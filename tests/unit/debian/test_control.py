@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from debian.deb822 import Deb822, PkgRelation
-from support.sources import list_imports
+from support.toolchain.sources import list_imports
 
 from openssi_build.packages.depends import list_debian_depends
 

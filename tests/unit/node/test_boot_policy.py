@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.node_scripts import NODE, as_node, make_node_tree, script
+from support.cluster.node_scripts import NODE, as_node, make_node_tree, script
 from support.tools import ROOT
 
 from openssi.cluster.config import services

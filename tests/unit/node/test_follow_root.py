@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from support.node_scripts import NODE, as_node, make_node_tree, script
+from support.cluster.node_scripts import NODE, as_node, make_node_tree, script
 from support.tools import ROOT
 
 FOLLOW = ROOT / "node/failover/usr/lib/openssi/follow-root"

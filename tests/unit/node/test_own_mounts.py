@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.node_scripts import NODE, as_node, make_node_tree, script
+from support.cluster.node_scripts import NODE, as_node, make_node_tree, script
 
 from openssi.cluster.config import fstab
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from debian.deb822 import Deb822
-from support.gpg_signer import EphemeralSigner
+from support.repository.gpg_signer import EphemeralSigner
 
 from openssi.core import run
 from openssi_build.client_files import KEYRING, render_client_files, render_sources

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import tomlkit
 from hypothesis import given, strategies
-from support.checkout import read_shipped_settings
+from support.toolchain.checkout import read_shipped_settings
 
 from openssi.core import config, platforms
 from openssi.core.errors import Error

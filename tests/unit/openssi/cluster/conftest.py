@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support import clusters
+from support.cluster import clusters
 
 from openssi.cluster.config.configuration import Cluster, load_cluster
 from openssi.core import run

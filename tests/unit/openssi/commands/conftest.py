@@ -6,10 +6,10 @@ import json
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import EARTH, create_cluster
-from support.played_engine import Engine, make_failover_tree, play_engine
-from support.played_machines import Machines, play_machines
+from support.cluster import machine_tree
+from support.cluster.clusters import EARTH, create_cluster
+from support.cluster.played_machines import Machines, play_machines
+from support.ha.played_engine import Engine, make_failover_tree, play_engine
 
 from openssi.cluster.provision import nodes
 from openssi.core import run

@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.played_engine import SETTINGS, Engine, call
+from support.cluster import machine_tree
+from support.ha.played_engine import SETTINGS, Engine, call
 
 from openssi.cluster.boot import localboot
 from openssi.cluster.config import configuration

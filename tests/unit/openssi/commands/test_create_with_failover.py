@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import make_members
-from support.commands import invoke
+from support.cluster import machine_tree
+from support.cluster.clusters import make_members
+from support.cluster.commands import invoke
 
 from openssi.cluster.config import configuration
 from openssi.cluster.ha import failover_settings

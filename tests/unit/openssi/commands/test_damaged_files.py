@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.commands import run_command
+from support.cluster.commands import run_command
 
 LINES = [
     "cluster -v",

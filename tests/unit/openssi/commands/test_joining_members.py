@@ -6,8 +6,8 @@ import io
 from dataclasses import replace
 
 import pytest
-from support import machine_tree
-from support.played_engine import SETTINGS, Engine, call
+from support.cluster import machine_tree
+from support.ha.played_engine import SETTINGS, Engine, call
 
 from openssi.cluster.checks import failover_checks
 from openssi.cluster.config import configuration

@@ -9,8 +9,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support import machine_tree
-from support.commands import run_command
+from support.cluster import machine_tree
+from support.cluster.commands import run_command
 
 from openssi.cluster.boot import localboot
 from openssi.cluster.boot.kernel_choice import read_default_entry

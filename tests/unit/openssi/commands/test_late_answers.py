@@ -10,8 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.clusters import EARTH
-from support.commands import invoke
+from support.cluster.clusters import EARTH
+from support.cluster.commands import invoke
 
 from openssi.cluster.config import configuration
 from openssi.cluster.ha import failover_settings

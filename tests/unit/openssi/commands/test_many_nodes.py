@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.commands import invoke
+from support.cluster.commands import invoke
 from support.waiting import PATIENCE_S
 
 from openssi.cluster.config import configuration

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.commands import invoke
+from support.cluster.commands import invoke
 
 from openssi.cluster.config import configuration
 from openssi.cluster.membership import node_sets

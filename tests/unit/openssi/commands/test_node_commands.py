@@ -13,9 +13,9 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support import machine_tree
-from support.clusters import EARTH, create_cluster
-from support.commands import invoke
+from support.cluster import machine_tree
+from support.cluster.clusters import EARTH, create_cluster
+from support.cluster.commands import invoke
 from support.waiting import PATIENCE_S
 
 from openssi.cluster.boot import boot_services

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.commands import invoke
+from support.cluster.commands import invoke
 from support.tools import ROOT, STUBS
 
 import openssi

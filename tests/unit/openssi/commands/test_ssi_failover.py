@@ -8,8 +8,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from support import clusters, machine_tree
-from support.commands import run_command
+from support.cluster import clusters, machine_tree
+from support.cluster.commands import run_command
 
 from openssi.cluster.config import configuration
 from openssi.cluster.failover import enable, fence_trial

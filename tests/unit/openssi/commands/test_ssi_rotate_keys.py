@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.commands import invoke
+from support.cluster import machine_tree
+from support.cluster.commands import invoke
 
 from openssi.cluster.config import configuration
 from openssi.cluster.keys import agent_key

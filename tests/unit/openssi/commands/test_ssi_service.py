@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.commands import invoke, run_command
+from support.cluster.commands import invoke, run_command
 
 from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.cluster.remote.remote_commands import NodeResult

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.commands import invoke
-from support.played_machines import VERBS, Machines
+from support.cluster.commands import invoke
+from support.cluster.played_machines import VERBS, Machines
 
 from openssi.cluster.membership import ending_nodes, serf
 from openssi.cluster.remote import parallel_commands, remote_commands

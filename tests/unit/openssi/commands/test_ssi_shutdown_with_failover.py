@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support import clusters
-from support.commands import invoke
-from support.played_machines import VERBS, Machines
+from support.cluster import clusters
+from support.cluster.commands import invoke
+from support.cluster.played_machines import VERBS, Machines
 
 from openssi.cluster.boot import localboot, root_disk_boot
 from openssi.cluster.checks import failover_checks

@@ -11,8 +11,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support.node_scripts import NODE
-from support.played_engine import MEMBERS, SETTINGS, Engine, call
+from support.cluster.node_scripts import NODE
+from support.ha.played_engine import MEMBERS, SETTINGS, Engine, call
 
 from openssi.cluster.boot import localboot
 from openssi.cluster.checks import failover_checks

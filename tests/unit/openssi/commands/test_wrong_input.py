@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.commands import run_command
+from support.cluster import machine_tree
+from support.cluster.commands import run_command
 
 CARD = "eth1,52:54:00:00:00:01,10.0.0.1/24"
 ANSWERS = ["--node-number", "1", "--interconnect", CARD, "--boot-protocol", "P", "--clustername", "galaxy"]

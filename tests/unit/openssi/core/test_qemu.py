@@ -5,7 +5,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.consoles import guest_console
+from support.machines.consoles import guest_console
 from support.waiting import PATIENCE_S
 
 from openssi.core import qemu

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.commands import run_command
+from support.cluster.commands import run_command
 
 from openssi.cluster.membership.load_figures import Load
 from openssi.core.listening_sockets import Port

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import EARTH, create_cluster
-from support.commands import run_command
+from support.cluster import machine_tree
+from support.cluster.clusters import EARTH, create_cluster
+from support.cluster.commands import run_command
 
 from openssi.cluster.config import configuration
 from openssi.cluster.provision import nodes

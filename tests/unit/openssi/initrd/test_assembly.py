@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 import zstandard
-from support.module_files import elf
+from support.images.module_files import elf
 
 from openssi.core.errors import Error
 from openssi.initrd import assembly, codecs, cpio, drivers, report

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 import zstandard
-from support import initrd_tree
-from support.commands import run_command
-from support.initrd_tree import VERSION
-from support.module_files import elf
+from support.cluster.commands import run_command
+from support.images import initrd_tree
+from support.images.initrd_tree import VERSION
+from support.images.module_files import elf
 from support.tools import ROOT
 
 from openssi.core import run

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.module_files import elf
+from support.images.module_files import elf
 
 from openssi.core.errors import Error
 from openssi.kernel import modinfo

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.module_files import elf
+from support.images.module_files import elf
 
 from openssi.core.errors import Error
 from openssi.kernel.modules import Modules

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.tftp_trees import assert_tree_boots
+from support.images.tftp_trees import assert_tree_boots
 
 from openssi.core.errors import Error
 from openssi.netboot import Network, sync, tftp_tree

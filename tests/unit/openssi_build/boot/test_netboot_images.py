@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.gpg_signer import PlainSigner
+from support.repository.gpg_signer import PlainSigner
 
 from openssi.cluster.config.clustertab import Node
 from openssi.core.errors import Error

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from support import network_boots
-from support.module_files import elf
+from support.images.module_files import elf
+from support.machines import network_boots
 
 from openssi.core.errors import Error
 from openssi.kernel.modules import Modules

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import pytest
-from support.gpg_signer import PlainSigner
-from support.repositories import SmallRepository
+from support.repository.gpg_signer import PlainSigner
+from support.repository.repositories import SmallRepository
 
 from openssi.core.errors import Error
 from openssi_build import build, project

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.workflows import load
+from support.toolchain.workflows import load
 
 from openssi.core import run
 from openssi_build.dev import checks

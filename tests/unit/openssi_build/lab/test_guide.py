@@ -45,6 +45,6 @@ def test_every_line_that_is_to_be_typed_is_in_a_block_that_the_walk_knows(root: 
 
 
 def test_the_walk_types_every_block_of_the_guide(root: Path, tmp_path: Path) -> None:
-    sources = [root / "tests/support/guide_walk.py", root / "src/openssi_build/lab/walk.py"]
+    sources = [root / "tests/support/machines/guide_walk.py", root / "src/openssi_build/lab/walk.py"]
     named = set(re.findall(r"['\"](step-[\w.-]+)['\"]", "".join(path.read_text() for path in sources)))
     assert read(root, tmp_path).keys() == named

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.consoles import shell_console
+from support.machines.consoles import shell_console
 from support.waiting import PATIENCE_S
 
 from openssi.core.qemu import Machine

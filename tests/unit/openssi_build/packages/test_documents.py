@@ -6,7 +6,7 @@ import re
 import textwrap
 from pathlib import Path
 
-from support.tasks import tasks_by_name
+from support.toolchain.tasks import tasks_by_name
 
 from openssi_build import client_files, settings
 

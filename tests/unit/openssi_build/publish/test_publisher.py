@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.repositories import SmallRepository
+from support.repository.repositories import SmallRepository
 
 from openssi.core.errors import Error
 from openssi_build.publish import tree

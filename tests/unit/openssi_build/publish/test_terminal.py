@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.repositories import SmallRepository
+from support.repository.repositories import SmallRepository
 
 from openssi_build.project import Project
 from openssi_build.publish.terminal import publish_to_target

@@ -6,7 +6,7 @@ import xml.etree.ElementTree as ElementTree
 from dataclasses import replace
 from pathlib import Path
 
-from support.repositories import SmallRepository
+from support.repository.repositories import SmallRepository
 
 from openssi_build.repository import snapshot_feed
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from support.gpg_signer import PlainSigner
-from support.repositories import SmallRepository
+from support.repository.gpg_signer import PlainSigner
+from support.repository.repositories import SmallRepository
 
 from openssi_build.bench import package_pool
 from openssi_build.repository import web_page

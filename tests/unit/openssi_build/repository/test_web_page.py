@@ -13,8 +13,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support.gpg_signer import PlainSigner
-from support.repositories import SmallRepository
+from support.repository.gpg_signer import PlainSigner
+from support.repository.repositories import SmallRepository
 
 from openssi.core.errors import Error
 from openssi_build import client_files

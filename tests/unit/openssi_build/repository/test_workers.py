@@ -8,7 +8,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support.repositories import SmallRepository
+from support.repository.repositories import SmallRepository
 
 from openssi.core.errors import Error
 from openssi_build.repository import workers

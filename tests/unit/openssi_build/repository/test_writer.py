@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.repositories import SmallRepository
+from support.repository.repositories import SmallRepository
 
 from openssi.core.errors import Error
 from openssi_build.settings import SuiteSettings

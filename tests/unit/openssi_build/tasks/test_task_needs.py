@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from support.tasks import tasks_by_name
+from support.toolchain.tasks import tasks_by_name
 from support.tools import ROOT
 
 from openssi.core import run

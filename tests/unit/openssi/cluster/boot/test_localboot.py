@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support import clusters
+from support.cluster import clusters
 
 from openssi.cluster.boot import localboot
 from openssi.cluster.checks import health

@@ -8,9 +8,9 @@ from ipaddress import IPv4Interface
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import EARTH, create_cluster
-from support.commands import invoke
+from support.cluster import machine_tree
+from support.cluster.clusters import EARTH, create_cluster
+from support.cluster.commands import invoke
 from support.tools import ROOT
 
 from openssi.cluster.checks import health, preflight

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from support import clusters
+from support.cluster import clusters
 from support.tools import HA_DATA, ROOT
 
 from openssi.cluster.config import configuration

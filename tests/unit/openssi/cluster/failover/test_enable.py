@@ -6,7 +6,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from support import clusters
+from support.cluster import clusters
 from support.tools import HA_DATA
 
 from openssi.cluster.boot import boot_services, localboot

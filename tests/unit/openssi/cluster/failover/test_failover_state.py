@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support import clusters
-from support.commands import run_command
+from support.cluster import clusters
+from support.cluster.commands import run_command
 
 from openssi.cluster.checks import failover_checks, health
 from openssi.cluster.config import configuration, fstab

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support import clusters
+from support.cluster import clusters
 from support.tools import HA_DATA
 
 from openssi.cluster.config import configuration

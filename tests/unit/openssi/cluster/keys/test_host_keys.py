@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.clusters import make_cluster
+from support.cluster.clusters import make_cluster
 
 from openssi.cluster.config import configuration
 from openssi.cluster.etc import derived_files

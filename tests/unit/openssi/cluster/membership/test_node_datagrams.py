@@ -6,7 +6,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from support.clusters import make_cluster
+from support.cluster.clusters import make_cluster
 
 from openssi.cluster.config import configuration
 from openssi.cluster.membership import node_datagrams

@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import create_cluster
-from support.commands import invoke
+from support.cluster import machine_tree
+from support.cluster.clusters import create_cluster
+from support.cluster.commands import invoke
 
 from openssi.cluster.config import configuration
 from openssi.cluster.membership import load_figures, serf

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.clusters import make_cluster
+from support.cluster.clusters import make_cluster
 
 from openssi.cluster.config import configuration
 from openssi.cluster.nfsroot import service_address

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support import machine_tree
+from support.cluster import machine_tree
 
 from openssi.cluster.provision import answers, first_node_plan
 from openssi.cluster.provision.answers import Answers

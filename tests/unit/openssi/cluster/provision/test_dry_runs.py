@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import EARTH, GIVEN, create_cluster
+from support.cluster import machine_tree
+from support.cluster.clusters import EARTH, GIVEN, create_cluster
 
 from openssi.cluster.config import configuration
 from openssi.cluster.config.clustertab import Node

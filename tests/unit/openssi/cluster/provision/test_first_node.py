@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import GIVEN, make_first_node, undo_first_node
+from support.cluster import machine_tree
+from support.cluster.clusters import GIVEN, make_first_node, undo_first_node
 
 from openssi.cluster.config import configuration
 from openssi.cluster.provision import node_requests, nodes

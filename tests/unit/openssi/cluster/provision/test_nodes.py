@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 
 import pytest
-from support import machine_tree
-from support.clusters import (
+from support.cluster import machine_tree
+from support.cluster.clusters import (
     EARTH,
     MARS,
     assert_node_is_in,

@@ -1,0 +1,1 @@
+"""A cluster as a directory or a chroot, and the commands that work on it."""

@@ -1,0 +1,1 @@
+"""Repositories, packages, signers and targets that are made for tests."""

@@ -1,0 +1,1 @@
+"""The checkout itself: its sources, tasks, documents and workflows."""
