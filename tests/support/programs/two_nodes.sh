@@ -150,7 +150,7 @@ mkdir -p /run/openssi-loadlevel /run/two-loadlevel /run/two-guests /srv/work $gu
 two mount --bind /run/two-loadlevel /run/openssi-loadlevel
 two mount --bind /run/two-guests $guests
 daemons=
-for daemon in exchange-loads node/loadlevel/usr/lib/openssi/loadlevel/place-programs; do
+for daemon in exchange-loads loadlevel/place-programs; do
     # in whichever control group this runs, the daemon takes it for the topmost one, that of no service
     unshare --cgroup "/usr/lib/openssi/$daemon" &
     daemons="$daemons $!"
