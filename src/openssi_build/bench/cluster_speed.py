@@ -291,8 +291,8 @@ def measure_flooded_onnode(project: Project) -> BenchRow:
 @contextmanager
 def _open_onnode_chroot(project: Project) -> Iterator[chroot.Chroot]:
     with chroot.Chroot(project.chroot_base(["iproute2", "nftables", "openssh-server", "python3"])) as session:
-        session.copy_in(project.root / "node/tools/usr/bin/onnode", "/usr/bin/onnode")
-        session.copy_in(project.root / "node/tools/usr/lib/openssi/ssh_config", "/usr/lib/openssi/ssh_config")
+        for path in ("usr/bin/onnode", "usr/lib/openssi/ssh_config", "usr/lib/openssi/loadlevel/or-here"):
+            session.copy_in(next(project.root.glob(f"node/*/{path}")), f"/{path}")
         yield session
 
 

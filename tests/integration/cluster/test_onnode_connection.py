@@ -29,6 +29,7 @@ def tree(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         root = Path(name)
         for directory in ("etc", "usr/lib/openssi", "run/ssi/connections", f"run/user/{os.getuid()}"):
             (root / directory).mkdir(parents=True)
+        (root / "usr/lib/openssi/loadlevel").symlink_to(ROOT / "node/loadlevel/usr/lib/openssi/loadlevel")
         (root / "etc/clustertab").write_text("2 127.0.0.2\n")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", root / "key"], check=True)
         (root / "sshd_config").write_text(

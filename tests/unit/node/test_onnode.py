@@ -48,6 +48,13 @@ def tree(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
+def levelling(tree: Path) -> None:
+    """openssi-loadlevel is installed."""
+    (tree / "usr/lib/openssi").mkdir(parents=True, exist_ok=True)
+    (tree / "usr/lib/openssi/loadlevel").symlink_to(ROOT / "node/loadlevel/usr/lib/openssi/loadlevel")
+
+
+@pytest.fixture
 def environment(tree: Path, tmp_path: Path) -> dict[str, str]:
     return {
         **os.environ,
@@ -142,6 +149,7 @@ def test_limits_of_files_and_core_dumps_are_the_same_bytes_with_any_login_shell(
     assert result.stdout.split() == [b"1536", b"1024512", b"unset"]
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_runs_here_when_no_file_can_be_made_for_its_connection(
     onnode: Run, tree: Path, tmp_path: Path
 ) -> None:
@@ -150,12 +158,20 @@ def test_a_placed_program_runs_here_when_no_file_can_be_made_for_its_connection(
     assert not (tmp_path / "calls").exists()
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_runs_here_when_the_node_can_t_be_reached(onnode: Run) -> None:
     given = {"OPENSSI_SSH": "false", "OPENSSI_LOADLEVEL": "1"}
     result = onnode("--or-here", "2", "sh", "-c", 'cat; echo "$OPENSSI_LOADLEVEL"; exit 7', env=given, input=b"input ")
     assert (result.returncode, result.stdout, result.stderr) == (7, b"input here\n", b"")
 
 
+def test_or_here_works_without_load_levelling(onnode: Run) -> None:
+    where = ["--or-here", "2", "sh", "-c", "echo $OPENSSI_LOADLEVEL"]
+    assert onnode(*where, env={"OPENSSI_LOADLEVEL": "1"}).stdout == b"guest\n"
+    assert onnode(*where, env={"OPENSSI_LOADLEVEL": "1", "OPENSSI_SSH": "false"}).stdout == b"here\n"
+
+
+@pytest.mark.usefixtures("levelling")
 def test_one_placed_program_at_a_time_opens_the_connection(onnode: Run, tree: Path, tmp_path: Path) -> None:
     own = _own_directory(tree)
     own.mkdir(parents=True, exist_ok=True)
@@ -164,6 +180,7 @@ def test_one_placed_program_at_a_time_opens_the_connection(onnode: Run, tree: Pa
     assert (tmp_path / "calls").read_text().split() == ["1", "0"]  # the command itself runs beside others
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_runs_here_when_the_login_shell_is_no_posix_shell(
     onnode: Run, tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -180,6 +197,7 @@ def test_a_placed_program_runs_here_when_the_login_shell_is_no_posix_shell(
         assert onnode("--or-here", "2", "echo", "ran", env=given | {"SHELL": str(shell)}).stdout == b"ran\n"
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_runs_here_when_it_was_spawned_in_a_directory_of_this_node(
     onnode: Run, tree: Path, tmp_path: Path
 ) -> None:
@@ -192,6 +210,7 @@ def test_a_placed_program_runs_here_when_it_was_spawned_in_a_directory_of_this_n
         assert result.stdout == b"input " + mark + b"\n"
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_runs_here_when_it_was_spawned_with_further_files(
     environment: dict[str, str], tmp_path: Path
 ) -> None:
@@ -205,6 +224,7 @@ def test_a_placed_program_runs_here_when_it_was_spawned_with_further_files(
     assert result.stdout == b"guest\nhere\nhere\n"
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_leaves_the_list_of_a_loop_alone(environment: dict[str, str], tmp_path: Path) -> None:
     loop = f"while read -r word; do {ONNODE} --or-here 2 echo $word; done"
     result = subprocess.run(["sh", "-c", loop], input=b"1\n2\n", env=environment, cwd=tmp_path, capture_output=True)
@@ -212,6 +232,7 @@ def test_a_placed_program_leaves_the_list_of_a_loop_alone(environment: dict[str,
     assert not (tmp_path / "calls").exists()
 
 
+@pytest.mark.usefixtures("levelling")
 def test_make_sees_at_once_what_a_placed_program_has_written(onnode: Run, tree: Path, tmp_path: Path) -> None:
     # An NFS client answers stat from its cache unless it is asked not to.
     words = ["touch", "it's new", "-r", "/"]
@@ -355,6 +376,7 @@ def test_errors_that_go_to_a_file_pass_no_terminal(environment: dict[str, str], 
     assert (tmp_path / "calls").read_text().startswith("-T ")
 
 
+@pytest.mark.usefixtures("levelling")
 def test_a_placed_program_that_is_typed_at_a_terminal_gets_one_there(
     environment: dict[str, str], tree: Path, tmp_path: Path
 ) -> None:
@@ -364,6 +386,7 @@ def test_a_placed_program_that_is_typed_at_a_terminal_gets_one_there(
     assert "-tt " in (tmp_path / "calls").read_text()
 
 
+@pytest.mark.usefixtures("levelling")
 @pytest.mark.parametrize("rest", ["2>errors", "| cat"])
 def test_a_placed_program_that_would_lose_its_terminal_runs_here(
     environment: dict[str, str], tree: Path, tmp_path: Path, rest: str
