@@ -345,7 +345,7 @@ def _use_lines(project: Project) -> list[str]:
         "next        inv publish"
         if project.settings.publish
         else "serve it    python3 -m http.server --directory out/repo 8000",
-        f"client      {'' if project.sources == project.root else f'{project.sources}/'}README.md, 'On a client'",
+        f"client      {'' if project.sources == project.root else f'{project.sources}/'}docs/apt-clients.md",
     ]
     if signers.signs_with_development_key(project.settings.signing):
         lines.append("warning: signed by the development key of this checkout: see [signing] in openssi.toml")

@@ -71,10 +71,11 @@ def blocks(text: str) -> list[str]:
     ]
 
 
-def test_who_follows_readme_is_asked_nothing_and_kept_up_to_date(client: Client, root: Path, built_repo: Path) -> None:
-    section = (root / "README.md").read_text().partition("## On a client\n")[2].partition("\n## ")[0]
-    fetch, source, preference, install = blocks(section)
-    # Another keyring than the operator's is refused; the text of README is not a fingerprint and matches none.
+def test_who_follows_the_page_is_asked_nothing_and_kept_up_to_date(
+    client: Client, root: Path, built_repo: Path
+) -> None:
+    fetch, source, preference, install = blocks((root / "docs/apt-clients.md").read_text())
+    # Another keyring than the operator's is refused; the text of the page is not a fingerprint and matches none.
     assert "Hash Sum mismatch" in client.execute(f"! {{ {fetch} }}")
     assert not (client.tree / KEYRING.lstrip("/")).exists()
     client.execute(fetch.replace(FINGERPRINT, format_fingerprint((built_repo / Path(KEYRING).name).read_bytes())))

@@ -22,9 +22,9 @@ def block(text: str, behind: str) -> str:
     return textwrap.dedent(match[1]).strip()
 
 
-def test_readme_names_every_task_and_documents_name_no_other(root: Path) -> None:
+def test_the_task_reference_names_every_task_and_documents_name_no_other(root: Path) -> None:
     tasks = set(tasks_by_name())
-    table = (root / "README.md").read_text().partition("## Tasks")[2].partition("## ")[0]
+    table = (root / "docs/tasks.md").read_text().partition("\n# Tasks\n")[2].partition("\n# ")[0]
     named = {
         name for row in re.findall(r"^\| (`.*?) \|", table, re.MULTILINE) for name in re.findall(r"`([a-z-]+)`", row)
     }
@@ -34,15 +34,15 @@ def test_readme_names_every_task_and_documents_name_no_other(root: Path) -> None
     assert used <= tasks, used - tasks
 
 
-def test_the_client_files_in_readme_are_those_of_the_package(root: Path) -> None:
-    readme = (root / "README.md").read_text()
+def test_the_client_files_in_the_manual_are_those_of_the_package(root: Path) -> None:
+    page = (root / "docs/apt-clients.md").read_text()
     repository = settings.RepositorySettings(uri="http://repository.example.org/openssi")
 
     def plain(text: str) -> str:
         return "\n".join(line for line in text.splitlines() if not line.startswith(("#", "Explanation:"))).strip()
 
-    assert block(readme, "sources.list.d/openssi.sources`:") == plain(client_files.render_sources(repository))
-    assert block(readme, "preferences.d/openssi.pref`") == plain(client_files.render_preferences(repository))
+    assert block(page, "sources.list.d/openssi.sources`:") == plain(client_files.render_sources(repository))
+    assert block(page, "preferences.d/openssi.pref`") == plain(client_files.render_preferences(repository))
 
 
 def test_links_lead_to_files(root: Path) -> None:
