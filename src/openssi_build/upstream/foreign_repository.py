@@ -18,7 +18,7 @@ from openssi_build.upstream.private_apt import copy_linked_sources, explain_fail
 
 _TIMEOUT = 3600
 _AT_ONCE = 1000  # words of a command
-_EXPECTED = "expected a .sources file with URIs, Suites, Components and Signed-By: README.publishing has one"
+_EXPECTED = "expected a .sources file with URIs, Suites, Components and Signed-By: see docs/packages-and-suites.md"
 _UNSIGNED = ("Trusted", "Allow-Insecure", "Allow-Weak", "Allow-Downgrade-To-Insecure")  # sources.list(5)
 _DIGESTS = ("SHA512", "SHA256", "MD5sum", "Checksums-Sha512", "Checksums-Sha256", "Files")
 _NEEDED = {"Packages": ("Package", "Version", "Architecture"), "Sources": ("Package", "Version")}

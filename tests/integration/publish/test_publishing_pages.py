@@ -1,4 +1,4 @@
-"""README.publishing and then README.emergency, typed in their own order; and the short ways to a published repository."""
+"""The pages on publishing, typed in the order in which a reader meets them; and the short ways to a published repository."""
 
 from __future__ import annotations
 
@@ -19,6 +19,11 @@ from openssi_build.project import Project
 from openssi_build.verify.loopback_web import serve_directory
 
 pytestmark = pytest.mark.integration
+
+# The entry page, then those of its table "Next steps".
+PAGES = (
+    "README.publishing", "publish-targets", "signing-keys", "packages-and-suites", "ci", "trust", "README.emergency",
+)  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -54,8 +59,8 @@ def test_clients_follow_whoever_types_the_pages_from_top_to_bottom(
     clients: list[TimedClient], empty: PlayedSite, uri: str, root: Path, signer: EphemeralSigner, tmp_path: Path
 ) -> None:
     bring_packages_of_others(empty, signer, tmp_path)
-    for page in ("publishing", "emergency"):
-        text = (root / f"docs/README.{page}.md").read_text()
+    for page in PAGES:
+        text = (root / f"docs/{page}.md").read_text()
         text = text.replace("https://www.example.org/openssi", uri)
         text = text.replace("web@www.example.org:/srv/www/openssi", str(empty.www))
         steps = parse_steps(text)

@@ -88,8 +88,7 @@ def test_no_secret_reaches_the_package_managers(root: Path) -> None:
 
 
 def test_no_builder_may_have_any_of_the_credentials_that_the_manual_names(root: Path) -> None:
-    rows = re.findall(r"^\| .*$", (root / "docs/README.publishing.md").read_text(), re.MULTILINE)
-    named = set(re.findall(r"`((?:AWS|GOOGLE|AZURE)_[A-Z_]+)`", "\n".join(rows)))
+    named = set(re.findall(r"`((?:AWS|GOOGLE|AZURE)_[A-Z_]+)`", (root / "docs/publish-targets.md").read_text()))
     secret = {name for name in named if re.search("KEY$|TOKEN|SECRET|CREDENTIALS|ACCOUNT$|CONFIG_FILE", name)}
     assert len(secret) > 12
     for name in secret:

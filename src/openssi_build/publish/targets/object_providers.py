@@ -46,7 +46,7 @@ def open_amazon_store(table: settings.PublishSettings, bucket: str, prefix: str,
         elif not _has_machine_credentials():
             raise Error(
                 f"{table.name}: no credentials for {table.to}",
-                hint="set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, see docs/README.publishing.md",
+                hint="set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, see docs/publish-targets.md",
             )
     return S3Store(
         bucket, prefix=prefix, config=config, client_options=_client(endpoint, timeout_s), retry_config=_RETRY
