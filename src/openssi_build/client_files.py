@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hashlib import sha256
 from pathlib import Path
 
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi_build.settings import RepositorySettings, SuiteSettings
 from openssi_build.sources import SOURCES
 

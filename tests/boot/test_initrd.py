@@ -19,7 +19,8 @@ from support.tools import exhaustive_except, needs
 
 from openssi.core import run
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
-from openssi.initrd import assembly, codecs, cpio
+from openssi.initrd import assembly
+from openssi.initrd.formats import codecs, cpio
 from openssi.kernel.modules import Modules, normalize_module_name
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.project import Project

@@ -1,5 +1,1 @@
 """The cluster, in packages by subject; pyproject.toml has the order in which they may import each other."""
-
-from openssi.cluster.moved_modules import install_finder
-
-install_finder()

@@ -14,7 +14,8 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import DRY_RUN, Parser, make_parser
 from openssi.core import files
 from openssi.core.errors import Error, file_error
-from openssi.initrd import codecs, installed_images
+from openssi.initrd import installed_images
+from openssi.initrd.formats import codecs
 from openssi.initrd.image_settings import ImageSettings, read_image_settings
 from openssi.kernel.modules import Modules, find_kernel_modules
 

@@ -16,7 +16,7 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.core.toml_edits import keep_comments
+from openssi.core.text.toml_edits import keep_comments
 
 
 def _parser() -> Parser:

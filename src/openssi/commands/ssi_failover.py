@@ -18,9 +18,9 @@ from openssi.cluster.remote import remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run
-from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
-from openssi.core.network_links import parse_links
+from openssi.core.network.addresses import parse_ipv4
+from openssi.core.network.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
 _OF_A_NODE = ("standby", "unstandby", "test", "discard")

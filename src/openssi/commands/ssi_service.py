@@ -16,7 +16,7 @@ from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi.core.unified_diff import text_difference
+from openssi.core.text.unified_diff import text_difference
 from openssi.cvip import port_weights
 
 _NO_RULE = "only where systemd has it enabled on the init node"

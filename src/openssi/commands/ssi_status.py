@@ -25,7 +25,7 @@ from openssi.cluster.remote.remote_commands import format_ranges
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
-from openssi.core.network_links import list_links
+from openssi.core.network.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, original_settings, port_weights
 from openssi.initrd import installed_images
 

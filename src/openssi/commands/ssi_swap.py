@@ -16,7 +16,7 @@ from openssi.core import files, prompt, run
 from openssi.core.errors import Error
 from openssi.core.files import read_text_or_empty
 from openssi.core.prompt import Console
-from openssi.core.unified_diff import text_difference
+from openssi.core.text.unified_diff import text_difference
 
 
 def _parser() -> Parser:

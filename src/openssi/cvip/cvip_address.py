@@ -9,7 +9,7 @@ from pathlib import Path
 from openssi.cluster.config.configuration import SETTINGS, Cluster
 from openssi.cluster.nfsroot.service_address import address_command
 from openssi.core.errors import Error
-from openssi.core.network_links import NetworkLink
+from openssi.core.network.network_links import NetworkLink
 
 LOOPBACK = "lo"
 # Answer ARP only for addresses of the asked card, and ask with the card's own: nobody else may claim the CVIP.

@@ -14,10 +14,11 @@ from openssi.cluster.config import configuration
 from openssi.cluster.membership import load_figures, serf
 from openssi.cluster.membership.node_datagrams import NodeDatagrams
 from openssi.cluster.nfsroot import service_address
-from openssi.core import files, listen_events, run
+from openssi.core import files, run
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import first_client_port
-from openssi.core.network_links import list_links
+from openssi.core.network import listen_events
+from openssi.core.network.listening_sockets import first_client_port
+from openssi.core.network.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, open_ports, port_weights, virtual_server
 from openssi.cvip.followed_file import FollowedFile
 from openssi.cvip.server_pings import ServerPings

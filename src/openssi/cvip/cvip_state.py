@@ -10,7 +10,7 @@ from pathlib import Path
 from openssi.cluster.config.configuration import SETTINGS, Cluster, load_cluster
 from openssi.cluster.membership.load_figures import Load
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip.open_ports import OpenPorts
 from openssi.cvip.port_weights import CvipSettings
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Collection
 
 from openssi.cluster.membership.node_datagrams import NodeDatagrams
-from openssi.core.listening_sockets import PROTOCOLS, Port
+from openssi.core.network.listening_sockets import PROTOCOLS, Port
 
 PERIOD_S = 1.0
 STALE_S = 8.0

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.core import config, files
-from openssi.core.listening_sockets import Port
-from openssi.core.toml_edits import keep_comments
+from openssi.core.network.listening_sockets import Port
+from openssi.core.text.toml_edits import keep_comments
 
 FILE = "cluster/etc/cvip.toml"
 NFS = 2049  # has a state for each client on its server: never balanced

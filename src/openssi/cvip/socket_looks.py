@@ -6,8 +6,8 @@ import contextlib
 import time
 from collections.abc import Iterator
 
-from openssi.core import listen_events
-from openssi.core.listening_sockets import list_open_ports
+from openssi.core.network import listen_events
+from openssi.core.network.listening_sockets import list_open_ports
 from openssi.cvip.open_ports import OpenPorts
 
 _LOOK_S = 0.15

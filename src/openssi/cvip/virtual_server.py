@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.core import run
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip.cvip_state import Share, Shares
 from openssi.cvip.port_weights import NFS
 

@@ -17,8 +17,9 @@ from openssi.core import files
 from openssi.core.compression import decompress_file
 from openssi.core.errors import Error
 from openssi.core.source_date import read_source_date
-from openssi.initrd import codecs, cpio, module_tables
+from openssi.initrd import module_tables
 from openssi.initrd.drivers import ChosenDrivers
+from openssi.initrd.formats import codecs, cpio
 from openssi.initrd.selection import SelectedModules, select_modules
 from openssi.kernel import modinfo
 from openssi.kernel.firmware import SUFFIXES, MissingFirmware, find_firmware, firmware_package

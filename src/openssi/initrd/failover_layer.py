@@ -14,7 +14,7 @@ from pathlib import Path
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture, host_architecture
-from openssi.initrd import codecs, cpio, elf
+from openssi.initrd.formats import codecs, cpio, elf
 from openssi.initrd.libraries import read_with_libraries
 
 DATA = Path("usr/share/openssi/failover")

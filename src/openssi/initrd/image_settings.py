@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.initrd.codecs import CODECS
+from openssi.initrd.formats.codecs import CODECS
 
 FILE = "mkinitrd.conf"
 AUTO = "auto"  # microcode: from Debian's packages

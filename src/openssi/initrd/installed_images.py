@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from openssi.core.errors import Error, file_error
-from openssi.initrd import assembly, codecs, drivers
+from openssi.initrd import assembly, drivers
+from openssi.initrd.formats import codecs
 from openssi.initrd.hooks import find_hooks
 from openssi.initrd.image_settings import AUTO, ImageSettings, read_image_settings
 from openssi.kernel.firmware import firmware_directories

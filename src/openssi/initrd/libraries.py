@@ -12,7 +12,7 @@ from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi.core.platforms import Architecture
-from openssi.initrd import elf
+from openssi.initrd.formats import elf
 
 
 def read_with_libraries(root: Path, names: Iterable[str], platform: Architecture) -> dict[str, bytes]:

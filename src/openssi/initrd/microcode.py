@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from openssi.initrd import cpio
+from openssi.initrd.formats import cpio
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from openssi.initrd import codecs
 from openssi.initrd.assembly import InitrdContent
+from openssi.initrd.formats import codecs
 from openssi.kernel.firmware import MissingFirmware
 
 

@@ -9,8 +9,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from openssi.core import run
-from openssi.core.addresses import boot_entry_name
 from openssi.core.errors import Error
+from openssi.core.network.addresses import boot_entry_name
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
 

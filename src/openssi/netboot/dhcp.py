@@ -8,7 +8,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from openssi.core import files
-from openssi.core.addresses import parse_macs
+from openssi.core.network.addresses import parse_macs
 from openssi.core.platforms import Architecture, host_architecture
 from openssi.netboot.loaders import IPXE_SCRIPT
 from openssi.netboot.network import NetbootNode, Network

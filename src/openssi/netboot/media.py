@@ -16,12 +16,12 @@ from hashlib import sha256
 from pathlib import Path
 
 from openssi.core import files
-from openssi.core.addresses import boot_entry_name, parse_macs
 from openssi.core.boot_record import FAT16_LBA, pack_boot_record
 from openssi.core.errors import Error
+from openssi.core.network.addresses import boot_entry_name, parse_macs
 from openssi.core.platforms import Architecture, BootFile, host_architecture
 from openssi.core.run import Argv, find_program, missing_program, run
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi.netboot.loaders import find_boot_files
 from openssi.netboot.serial_console import FIRST_PORT, SerialConsole
 from openssi.netboot.tftp_tree import template_directory

@@ -6,8 +6,8 @@ import ipaddress
 from dataclasses import dataclass
 from typing import Protocol
 
-from openssi.core.addresses import parse_interface, parse_ipv4
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_interface, parse_ipv4
 
 # 80 is left to the services of the cluster. Below 512, so that no client of NFS takes it; not assigned by IANA (334-343).
 HTTP_PORT = 338

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from openssi.core.addresses import boot_entry_name
 from openssi.core.errors import Error
+from openssi.core.network.addresses import boot_entry_name
 from openssi.core.platforms import Architecture, host_architecture
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi.netboot.kernel_images import BootChoice, KernelImage, ServedImage, name_served_image, put_image_first
 from openssi.netboot.network import NetbootNode, Network, node_kernel_arguments
 from openssi.netboot.serial_console import find_serial_console

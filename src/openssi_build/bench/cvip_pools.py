@@ -20,7 +20,7 @@ from openssi.cluster.config import configuration
 from openssi.cluster.membership import serf
 from openssi.core import files, run
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip import cvip_state, port_weights, virtual_server
 
 _CVIP = "10.0.0.100"

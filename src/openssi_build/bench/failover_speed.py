@@ -13,7 +13,7 @@ from pathlib import Path
 from openssi.cluster.failover import enable
 from openssi.cluster.ha.failover_settings import Copy, FailoverSettings
 from openssi.core.qemu import Machine
-from openssi.initrd import codecs
+from openssi.initrd.formats import codecs
 from openssi_build.bench.measure import PATIENCE_S, BenchRow, print_rows
 from openssi_build.lab import disk_array, mirrored_disks, small_members, witness_host
 from openssi_build.lab.machines import HOST, Lab

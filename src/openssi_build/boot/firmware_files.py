@@ -8,7 +8,7 @@ from debian.debfile import DebFile
 
 from openssi.core import files
 from openssi.core.run import output, run
-from openssi.core.unified_diff import text_difference
+from openssi.core.text.unified_diff import text_difference
 from openssi.kernel.firmware import FILES, SUFFIXES
 from openssi_build.project import Project
 from openssi_build.upstream.apt import Apt

@@ -15,7 +15,7 @@ from openssi.core.digests import hash_file
 from openssi.core.errors import Error
 from openssi.core.platforms import architecture_named
 from openssi.core.source_date import read_source_date
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi.netboot.media import KINDS
 from openssi.netboot.tftp_tree import IMAGES
 from openssi_build.boot.provenance import Provenance, sbom_namespace

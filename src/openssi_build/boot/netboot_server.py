@@ -12,7 +12,7 @@ from pathlib import Path
 from openssi.cluster.config import clustertab
 from openssi.core import files, run
 from openssi.core.errors import Error
-from openssi.core.network_links import NetworkLink, list_links
+from openssi.core.network.network_links import NetworkLink, list_links
 from openssi.core.platforms import Architecture
 from openssi.netboot import dhcp
 from openssi.netboot.network import Network, derive_network

@@ -19,7 +19,7 @@ from openssi.core import config, files
 from openssi.core.digests import hash_file
 from openssi.core.errors import Error
 from openssi.core.run import run
-from openssi.core.unified_diff import text_difference
+from openssi.core.text.unified_diff import text_difference
 from openssi_build.cache import has_content, is_private
 from openssi_build.project import Project
 from openssi_build.repository.formats import own_stanzas

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
-from openssi.initrd import codecs, cpio
+from openssi.initrd.formats import codecs, cpio
 from openssi.kernel.modules import find_kernel_modules
 from openssi_build.boot.qualified_kernels import QualifiedKernel
 from openssi_build.lab.machines import TCG_ARGUMENTS

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 from openssi.core.errors import Error
 from openssi.core.platforms import suite_named
 from openssi.core.qemu import Machine, qemu_command
-from openssi.core.templates import open_templates
-from openssi.initrd import cpio
+from openssi.core.text.templates import open_templates
+from openssi.initrd.formats import cpio
 from openssi_build.cache import make_once
 from openssi_build.lab import disk_image, machines
 from openssi_build.project import Project

@@ -17,7 +17,8 @@ from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import files, run
 from openssi.core.platforms import host_architecture
 from openssi.core.qemu import Machine, qemu_command
-from openssi.initrd import assembly, codecs, cpio, failover_layer
+from openssi.initrd import assembly, failover_layer
+from openssi.initrd.formats import codecs, cpio
 from openssi_build.boot import initrd_images, qualified_kernels
 from openssi_build.lab.machines import TCG_ARGUMENTS, Lab, machine_mac
 from openssi_build.project import Project

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi_build import client_files
 from openssi_build.repository import snapshots
 from openssi_build.repository.snapshot_records import PackageChange, describe_change

@@ -13,7 +13,7 @@ from zlib import crc32
 
 from openssi.core import files
 from openssi.core.platforms import ARCHITECTURES
-from openssi.core.templates import open_templates
+from openssi.core.text.templates import open_templates
 from openssi_build import client_files
 from openssi_build.repository import package_texts, snapshot_feed, snapshot_records, snapshots
 from openssi_build.repository.formats import release

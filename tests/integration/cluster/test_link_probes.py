@@ -16,7 +16,7 @@ pytestmark = pytest.mark.integration
 
 _ASK = """
 import json, sys
-from openssi.core import link_probes
+from openssi.core.network import link_probes
 owners = link_probes.find_owners("eth1", sys.argv[1], ["10.0.0.1", "10.0.0.7", "10.0.0.8"], seconds=3)
 print(json.dumps([owners, link_probes.find_dhcp_servers("eth1", sys.argv[1], seconds=6)]))
 """

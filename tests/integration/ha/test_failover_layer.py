@@ -14,7 +14,8 @@ from support.tools import needs
 
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi.initrd import codecs, failover_layer
+from openssi.initrd import failover_layer
+from openssi.initrd.formats import codecs
 from openssi_build.boot import manifest, netboot_images
 from openssi_build.project import Project
 from openssi_build.signing import signers

@@ -12,7 +12,8 @@ from support.cluster.package_chroot import checker_base
 from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
-from openssi.initrd import assembly, codecs, drivers, selection
+from openssi.initrd import assembly, drivers, selection
+from openssi.initrd.formats import codecs
 from openssi.kernel import network_drivers
 from openssi.kernel.modinfo_cache import ModinfoCache
 from openssi.kernel.modules import WITHOUT_DEVICE, Modules, find_kernel_modules, normalize_module_name

@@ -20,7 +20,8 @@ from openssi.cluster.provision.node_requests import NodeRequest
 from openssi.cluster.remote import remote_commands
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.initrd import cpio, failover_layer
+from openssi.initrd import failover_layer
+from openssi.initrd.formats import cpio
 from support.cluster import clusters
 from support.cluster.commands import run_command
 from support.tools import HA_DATA

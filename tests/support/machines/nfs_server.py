@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
-from openssi.initrd import assembly, codecs, cpio
+from openssi.initrd import assembly
+from openssi.initrd.formats import codecs, cpio
 from openssi.kernel.modules import find_kernel_modules
 from openssi_build.boot import qualified_kernels
 from openssi_build.upstream import apt

@@ -1,10 +1,10 @@
-"""Run on a node with tracefs: print which of a socket's steps cause an event of openssi.core.listen_events."""
+"""Run on a node with tracefs: print which of a socket's steps cause an event of openssi.core.network.listen_events."""
 
 import os
 import socket
 
 from openssi.commands import root_directory
-from openssi.core import listen_events
+from openssi.core.network import listen_events
 
 if not os.fork():  # leaves its probes, as a daemon that is killed
     with listen_events.watch_listens(root_directory(), "test"):

@@ -36,7 +36,7 @@ def record_cluster(tree: Path, root: Path) -> str:
     lines = []
     for line in LINES:
         command, *words = line.split()
-        for stub in tree.glob(f"*bin/{command}"):
+        for stub in [*tree.glob(f"*bin/{command}"), *tree.glob(f"node/*/usr/*bin/{command}")]:
             env = {"PYTHONPATH": str(tree / "src"), "OPENSSI_ROOT": str(root)}
             # ebd32f8c's ssi-service fails after its change where no membership runs.
             status, _, errors = run.run_status([sys.executable, stub, *words], env=env)

@@ -1,5 +1,5 @@
 """Context-dependent symbolic links: files that each node has for itself."""
 
-from openssi.cluster.moved_modules import forward_names
+from openssi.moved_modules import forward_names
 
 forward_names(__name__)

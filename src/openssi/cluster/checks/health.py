@@ -22,8 +22,9 @@ from openssi.cluster.nfsroot import service_address
 from openssi.cluster.nfsroot.service_address import CardAddress
 from openssi.cluster.provision import dry_runs
 from openssi.cluster.provision.first_node_plan import ON_ROOT
-from openssi.core import files, link_probes, run
+from openssi.core import files, run
 from openssi.core.errors import Error
+from openssi.core.network import link_probes
 from openssi.netboot import dhcp
 from openssi.netboot.network import HTTP_PORT
 

@@ -17,8 +17,9 @@ from openssi.cluster.config.interfaces import Interface
 from openssi.cluster.etc import derived_files
 from openssi.cluster.provision.answers import CheckedAnswers
 from openssi.cluster.provision.first_node_plan import SSHD, sshd_text
-from openssi.core import files, link_probes
+from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.network import link_probes
 from openssi.netboot.network import HTTP_PORT
 
 # The ports of our servers, with the program of Debian's that ssi-create stops or configures itself.

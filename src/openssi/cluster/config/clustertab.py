@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.core.addresses import parse_ipv4, parse_macs
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_ipv4, parse_macs
 
 HIGHEST = 125
 HEADER = "# number\taddress\tMAC\tboot\tinit\tdevice\n"

@@ -19,8 +19,8 @@ from pathlib import Path
 from openssi.cluster.config import clustertab
 from openssi.cluster.config.clustertab import Node
 from openssi.core import config, files
-from openssi.core.addresses import parse_interface, parse_ipv4
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_interface, parse_ipv4
 
 TABLE = "etc/clustertab"
 NAME = "etc/clustername"

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv4Network
 
-from openssi.core.addresses import ETHERNET_MTU, parse_mac
-from openssi.core.network_links import NetworkLink, list_links
+from openssi.core.network.addresses import ETHERNET_MTU, parse_mac
+from openssi.core.network.network_links import NetworkLink, list_links
 
 
 @dataclass(frozen=True)

@@ -28,8 +28,9 @@ from openssi.cluster.remote import remote_commands
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.files import read_text_or_empty
-from openssi.core.toml_edits import keep_comments
-from openssi.initrd import codecs, cpio, failover_layer, installed_images
+from openssi.core.text.toml_edits import keep_comments
+from openssi.initrd import failover_layer, installed_images
+from openssi.initrd.formats import codecs, cpio
 
 CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
 _CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator

@@ -12,7 +12,7 @@ from openssi.cluster.ha.failover_settings import CIB, IN_LAYER, LAYER_SETTINGS, 
 from openssi.cluster.ha.pacemaker import standby_command
 from openssi.cluster.remote import remote_commands
 from openssi.core.errors import Error
-from openssi.initrd import codecs, cpio
+from openssi.initrd.formats import codecs, cpio
 
 CHANGE = "cluster/etc/failover-change.cpio"  # with the secrets; only while the members read it
 MEMBERS_HINT = 'see "Change the members" in README.hardmounts'

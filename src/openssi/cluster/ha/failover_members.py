@@ -14,7 +14,7 @@ from openssi.cluster.ha.failover_settings import IN_LAYER, LAYER, LAYER_SETTINGS
 from openssi.cluster.remote import remote_commands
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi.initrd import codecs
+from openssi.initrd.formats import codecs
 
 PENDING_END = "root failover is switched off, which needs a restart of the whole cluster"
 PENDING_SETTINGS = "root failover has new settings, which need a restart of the whole cluster"

@@ -16,9 +16,9 @@ from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster, load_cluster, lock_cluster
 from openssi.cluster.ha import bmc
 from openssi.core import config
-from openssi.core.addresses import parse_ipv4
 from openssi.core.errors import Error
-from openssi.core.templates import open_templates
+from openssi.core.network.addresses import parse_ipv4
+from openssi.core.text.templates import open_templates
 
 SETTINGS = "cluster/etc/failover.toml"
 LOCK = "cluster/etc/failover.lock"

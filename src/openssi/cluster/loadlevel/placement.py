@@ -14,7 +14,7 @@ from pathlib import Path
 
 from openssi.cluster.membership.load_figures import Load
 from openssi.core import config, files
-from openssi.core.toml_edits import keep_comments
+from openssi.core.text.toml_edits import keep_comments
 
 LIST = "cluster/etc/loadlevellist"
 SETTINGS = "cluster/etc/loadlevel.toml"

@@ -14,9 +14,10 @@ from ipaddress import IPv4Interface
 from openssi.cluster.config import interfaces
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.ha import failover_settings
-from openssi.core import link_probes, run
+from openssi.core import run
 from openssi.core.errors import Error
-from openssi.core.network_links import list_links
+from openssi.core.network import link_probes
+from openssi.core.network.network_links import list_links
 
 _RTMGRP_LINK, _RTMGRP_IPV4_IFADDR = 0x1, 0x10  # linux/rtnetlink.h
 _SIGNALS_S = 1.0

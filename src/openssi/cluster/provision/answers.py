@@ -13,8 +13,8 @@ from openssi.cluster.config import clustertab
 from openssi.cluster.config.configuration import check_interconnect_address, check_new_arguments
 from openssi.cluster.config.interfaces import Interface
 from openssi.core import config
-from openssi.core.addresses import parse_ipv4, parse_mac
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_ipv4, parse_mac
 
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*", re.IGNORECASE)
 _LONGEST = 64  # HOST_NAME_MAX of Linux

@@ -19,8 +19,8 @@ from openssi.cluster.etc.changes import Change, CommandChange, CopyChange, Direc
 from openssi.cluster.provision import node_mentions
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi.core.toml_edits import keep_comments
-from openssi.core.unified_diff import text_difference
+from openssi.core.text.toml_edits import keep_comments
+from openssi.core.text.unified_diff import text_difference
 from openssi.netboot import dhcp
 from openssi.netboot.kernel_images import find_kernel_images
 from openssi.netboot.sync import TftpChanges

@@ -17,9 +17,9 @@ from openssi.cluster.etc.journal import Journal
 from openssi.cluster.keys.agent_key import make_agent_key
 from openssi.cluster.provision.answers import CheckedAnswers, check_hostname
 from openssi.core import files
-from openssi.core.addresses import ETHERNET_MTU
 from openssi.core.errors import Error
-from openssi.core.toml_edits import keep_comments
+from openssi.core.network.addresses import ETHERNET_MTU
+from openssi.core.text.toml_edits import keep_comments
 from openssi.netboot import dhcp
 
 # Files that differ from node to node: links through the mount that the initrd makes.

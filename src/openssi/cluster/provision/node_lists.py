@@ -12,8 +12,8 @@ from pathlib import Path
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.provision import node_requests
 from openssi.cluster.provision.node_requests import NodeRequest
-from openssi.core.addresses import parse_macs
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_macs
 from openssi.netboot import dhcp
 
 _COLUMNS = 4

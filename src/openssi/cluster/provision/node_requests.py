@@ -16,8 +16,8 @@ from openssi.cluster.etc import blocks, derived_files
 from openssi.cluster.ha import failover_members, failover_settings
 from openssi.cluster.provision.answers import check_hostname
 from openssi.core import files
-from openssi.core.addresses import parse_macs
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_macs
 from openssi.netboot import dhcp
 
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from openssi.commands import mkinitrd
-from openssi.initrd import cpio, report
+from openssi.initrd import report
+from openssi.initrd.formats import cpio
 
 
 def image(**contents: bytes) -> bytes:

@@ -20,7 +20,7 @@ from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_shutdown
 from openssi.core import files, run
 from openssi.core.errors import Error
-from openssi.initrd import cpio
+from openssi.initrd.formats import cpio
 
 
 def test_after_off_the_nodes_keep_their_filesystems_until_they_are_down(

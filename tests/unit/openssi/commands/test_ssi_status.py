@@ -14,8 +14,8 @@ from openssi.cluster.membership.load_figures import Load
 from openssi.cluster.membership.serf import DOWN
 from openssi.commands import serve_cvip, ssi_status
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import Port
-from openssi.core.network_links import NetworkLink, parse_links
+from openssi.core.network.listening_sockets import Port
+from openssi.core.network.network_links import NetworkLink, parse_links
 from openssi.cvip import cvip_state, port_weights
 
 CVIP = "192.0.2.100"

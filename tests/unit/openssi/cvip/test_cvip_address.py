@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Interface
 
-from openssi.core.network_links import LinkAddress, NetworkLink
+from openssi.core.network.network_links import LinkAddress, NetworkLink
 from openssi.cvip.cvip_address import find_outside_card, placing_commands
 
 CVIP = "192.0.2.100"

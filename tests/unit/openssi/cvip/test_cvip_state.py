@@ -9,7 +9,7 @@ import pytest
 from support.cluster.commands import run_command
 
 from openssi.cluster.membership.load_figures import Load
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip import cvip_state, original_settings, port_weights
 from openssi.cvip.cvip_state import CvipState, Share, plan_pools
 from openssi.cvip.open_ports import decode_ports, encode_ports

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip.open_ports import OpenPorts, PortReports, decode_ports
 
 

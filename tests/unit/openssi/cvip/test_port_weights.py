@@ -12,7 +12,7 @@ from support.cluster.commands import run_command
 from openssi.cluster.config import configuration
 from openssi.cluster.provision import nodes
 from openssi.core.errors import Error
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip.port_weights import FILE, CvipSettings, PortWeight, read_cvip_settings
 
 

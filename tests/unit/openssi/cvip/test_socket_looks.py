@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip import open_ports
 from openssi.cvip.socket_looks import SocketLooks, choose_pause
 

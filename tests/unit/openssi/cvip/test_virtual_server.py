@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.core.listening_sockets import Port
+from openssi.core.network.listening_sockets import Port
 from openssi.cvip.cvip_state import Share
 from openssi.cvip.virtual_server import RealServer, parse_table, plan_rules, set_options
 

@@ -9,7 +9,8 @@ import zstandard
 from support.images.module_files import elf
 
 from openssi.core.errors import Error
-from openssi.initrd import assembly, codecs, cpio, drivers, report
+from openssi.initrd import assembly, drivers, report
+from openssi.initrd.formats import codecs, cpio
 from openssi.kernel.modules import Modules
 
 MODULES = {

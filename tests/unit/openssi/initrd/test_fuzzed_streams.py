@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openssi.core.errors import Error
-from openssi.initrd import codecs, cpio
+from openssi.initrd.formats import codecs, cpio
 
 CONTENT = bytes(range(256)) * 64
 COMPRESSED = {

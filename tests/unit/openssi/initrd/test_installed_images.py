@@ -19,7 +19,7 @@ from support.images.module_files import elf
 from support.tools import ROOT
 
 from openssi.core import run
-from openssi.initrd import codecs, cpio
+from openssi.initrd.formats import codecs, cpio
 from openssi.initrd.hooks import find_hooks
 from openssi.initrd.installed_images import has_current_microcode, image_path, list_image_problems
 

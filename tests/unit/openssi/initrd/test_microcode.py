@@ -2,7 +2,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from openssi.initrd import codecs, microcode
+from openssi.initrd import microcode
+from openssi.initrd.formats import codecs
 
 
 def install(top: Path, **contents: bytes) -> Path:

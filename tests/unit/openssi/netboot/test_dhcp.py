@@ -7,7 +7,7 @@ import pytest
 
 from openssi.cluster.config.clustertab import Node
 from openssi.core.errors import Error
-from openssi.core.network_links import LinkAddress, NetworkLink
+from openssi.core.network.network_links import LinkAddress, NetworkLink
 from openssi.core.platforms import host_architecture
 from openssi.netboot import dhcp
 from openssi.netboot.network import derive_network

@@ -20,8 +20,8 @@ from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.config.interfaces import Interface
 from openssi.cluster.provision import nodes
 from openssi.commands import ssi_status
-from openssi.core import link_probes
 from openssi.core.errors import Error
+from openssi.core.network import link_probes
 
 SSHD = "hostbasedauthentication yes\nignorerhosts no\npermitrootlogin without-password\nauthenticationmethods any\n"
 

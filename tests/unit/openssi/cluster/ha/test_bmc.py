@@ -15,7 +15,7 @@ from openssi.cluster.ha.bmc import Board
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.initrd import codecs
+from openssi.initrd.formats import codecs
 
 LIST = """# the boards
 1 ipmi 10.9.0.1 admin sec#ret

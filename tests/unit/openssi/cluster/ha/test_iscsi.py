@@ -11,7 +11,7 @@ from openssi.cluster.ha import iscsi
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.initrd import codecs
+from openssi.initrd.formats import codecs
 
 SCRIPT = b"#!/bin/sh\n# not /usr/sbin/iscsiadm\nuntil /usr/sbin/iscsistart -w secret; do /bin/sleep 1; done\n"
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from openssi.core.listening_sockets import Port, list_open_ports
+from openssi.core.network.listening_sockets import Port, list_open_ports
 
 HERE = "127.0.0.1"
 

@@ -10,7 +10,7 @@ import pytest
 from openssi.cluster.config import interfaces
 from openssi.core import run
 from openssi.core.errors import Error
-from openssi.core.network_links import parse_links
+from openssi.core.network.network_links import parse_links
 
 
 def _listing(mac: str = "52:54:00:00:00:01", **more: object) -> bytes:

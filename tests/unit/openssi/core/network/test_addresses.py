@@ -1,7 +1,7 @@
 import pytest
 
-from openssi.core.addresses import parse_interface, parse_ipv4, parse_mac
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_interface, parse_ipv4, parse_mac
 
 
 def test_macs_are_taken_in_the_forms_people_paste() -> None:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from openssi.core.compression import decompress_stream
 from openssi.core.errors import Error
-from openssi.initrd import cpio
+from openssi.initrd.formats import cpio
 
 _LZ4_LEGACY = b"\x02\x21\x4c\x18"
 _LZ4_BLOCK = 8 << 20

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openssi.core.errors import Error
-from openssi.initrd import codecs, cpio
+from openssi.initrd.formats import codecs, cpio
 
 ENTRIES = cpio.add_directories(
     [cpio.file_entry("b/c", b"content", 0o755), cpio.symlink_entry("b/link", "c"), cpio.file_entry("a", b"")]

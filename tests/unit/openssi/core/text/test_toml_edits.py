@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from openssi.core.toml_edits import keep_comments
+from openssi.core.text.toml_edits import keep_comments
 
 WEB = "\n[[ports]]  # web\nfirst = 80\n"
 MAIL = "\n[[ports]]\nfirst = 25  # mail\n"

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Address
 
 from openssi.core import run
-from openssi.core.addresses import ETHERNET_MTU
 from openssi.core.errors import Error
+from openssi.core.network.addresses import ETHERNET_MTU
 
 
 @dataclass(frozen=True)

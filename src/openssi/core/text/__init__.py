@@ -1,0 +1,1 @@
+"""Making and editing text: templates, TOML with its comments, differences."""

@@ -1,0 +1,1 @@
+"""The file formats inside a boot image: cpio, its compression, ELF."""
