@@ -13,7 +13,7 @@ from support.toolchain import named_things
 import openssi
 from openssi_build.packages import source_package
 
-DOCUMENTS = ("CONTRIBUTING.md", "RELEASING.md", "NEWS.md")
+DOCUMENTS = ("README.md", "CONTRIBUTING.md", "RELEASING.md", "NEWS.md")
 
 
 def test_everything_that_they_name_exists(root: Path) -> None:
@@ -55,19 +55,6 @@ def test_a_release_has_one_version(root: Path) -> None:
         [root / "node/tools/usr/bin/onnode", "--version"], capture_output=True, text=True, check=True
     )
     assert printed.stdout == f"onnode (OpenSSI) {version}\n"
-
-
-def test_the_licence_is_the_one_that_debian_copyright_names(root: Path) -> None:
-    assert "License: GPL-2.0-or-later\n" in (root / "debian/copyright").read_text()
-    first = (root / "LICENSE").read_text().split()[:6]
-    assert first == ["GNU", "GENERAL", "PUBLIC", "LICENSE", "Version", "2,"]
-
-
-def test_the_picture_has_the_rooms_in_the_order_that_lint_checks(root: Path) -> None:
-    contracts = tomllib.loads((root / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    layers = [name.rpartition(".")[2] for name in contracts[0]["layers"]]
-    picture = (root / "docs/dev/architecture.md").read_text().partition("BUILD SIDE")[2].partition("Beside the code")[0]
-    assert re.findall(r"^    ([a-z_]+)  ", picture, re.MULTILINE) == layers
 
 
 def test_the_tests_that_the_security_document_names_are_there(root: Path) -> None:

@@ -253,13 +253,12 @@ def measure_library(project: Project, *, times: int = 2000) -> list[BenchRow]:
         # static: the loading of the library has its own row
         session.run(["sh", "-c", "echo 'int main(void) {}' | cc -static -x c - -o /bench/job"])
         argv = ["python3", "/bench/exec_calls.py", str(times)]
-        usual, examined = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=PATIENCE_S))
+        usual = json.loads(session.output(argv, env={"LD_PRELOAD": library}, timeout=PATIENCE_S))
         placed = _measure_placed(project, session.path / "bench", library, times // 10)
     return [
         BenchRow("start of a program, more with the library", more, "without", program, "µs"),
         BenchRow.alone("more than an empty library", more - least, "µs"),
         *(BenchRow.alone(f"{case}: more", value, "µs") for case, value in usual.items()),
-        *(BenchRow.alone(f"{case}, while a node is better: more", value, "µs") for case, value in examined.items()),
         *placed,
     ]
 

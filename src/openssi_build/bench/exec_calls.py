@@ -109,28 +109,13 @@ def main(words: list[str]) -> None:
             sys.exit("/run: can't mount a tmpfs")
         levelled = {"OPENSSI_LOADLEVEL": "1"}
         shutil.copy(_BENCH / "job", _BENCH / "true")
-        Path(shutil.copy(_BENCH / "job", _BENCH / "setuid")).chmod(0o4755)
         daemon = start_daemon(0.5, 0.5)
         cases = {
             "not levelled": ("job", {}),
             "listed to stay": ("true", levelled),
             "no node is better": ("job", levelled),
         }
-        usual = measure_calls(count, cases)
-        os.kill(daemon, signal.SIGKILL)
-        daemon = start_daemon(1.0, 0.0)
-        (_BENCH / "job-script").write_text(f"#!{_BENCH}/job\n")
-        (_BENCH / "job-script").chmod(0o755)
-        cases = {
-            "setuid": ("setuid", levelled),
-            "static": ("job", levelled),
-            "under fakeroot": ("job-script", {**levelled, "FAKEROOTKEY": "1"}),
-            "a file of this node": ("job-script /proc/version", levelled),
-        }
-        examined = measure_calls(count, cases)
-        os.chdir("/proc")
-        examined |= measure_calls(count, {"in a directory of this node": ("job-script", levelled)})
-        figures = [usual, examined]
+        figures = measure_calls(count, cases)
     os.kill(daemon, signal.SIGKILL)
     sys.stdout.write(json.dumps(figures))
 

@@ -51,12 +51,10 @@ def test_links_lead_to_files(root: Path) -> None:
     assert [(path, target) for path, target in links if not (path.parent / target).exists()] == []
 
 
-def test_readme_names_places_that_are_there(root: Path) -> None:
-    table = (root / "README.md").read_text().partition("## Where things are")[2]
-    rows = re.findall(r"^\| (`.*?) \|", table, re.MULTILINE)
-    places = [place for row in rows for place in re.findall(r"`([^`]+)`", row)]
-    assert places
-    assert [place for place in places if not (root / place).exists()] == []
+def test_the_index_lists_every_page(root: Path) -> None:
+    """The navigation of the HTML manual is made from it."""
+    listed = re.findall(r"^- \[.*\]\((.*)\)$", (root / "docs/index.md").read_text(), re.MULTILINE)
+    assert sorted([*listed, "index.md"]) == sorted(path.name for path in (root / "docs").glob("*.md"))
 
 
 def test_every_command_of_ours_that_a_document_names_exists(root: Path) -> None:
