@@ -38,8 +38,8 @@ find_interfaces() {
 
 # An entry on a disk names the card that the node had when it was written, and no boot server can name the new one.
 allow_all_interfaces() {
-    complain "no network interface has the address $bootif of this node's boot device: trying all;" \
-        "if the card was replaced: ssi-chnode $ssi_node --mac ADDRESS, then ssi-ksync"
+    complain "no network interface has the MAC address $bootif of this node's boot device: trying all;" \
+        "if the NIC was replaced: ssi-chnode $ssi_node --mac ADDRESS, then ssi-ksync"
     bootif='' doubtful=1
 }
 
@@ -73,7 +73,7 @@ why_no_interface() {
     done
     set -f
     if [ -n "$bootif" ] && [ -n "$names" ]; then
-        echo "no network interface has the address $bootif that the machine booted from; present:$names"
+        echo "no network interface has the MAC address $bootif that the machine booted from; present:$names"
     else
         echo "no network interface: PCI network devices here:${there:- none}; drivers in this image:" \
             "$(cat /lib/openssi/drivers); add the right driver to /etc/mkinitrd/modules, then mkinitrd --all and ssi-ksync"
@@ -197,7 +197,7 @@ leads_to_the_cluster() {
             ! ping -c 1 -W 2 "$other" >/dev/null 2>&1 || return 0
         done
     done
-    why="$ssi_server does not answer on $interfaces_text: is it up? name the interface with BOOTIF= or ssi.mac="
+    why="$ssi_server does not answer on $interfaces_text: is it up? specify the interface with BOOTIF= or ssi.mac="
     return 1
 }
 
@@ -205,7 +205,7 @@ leads_to_the_cluster() {
 # that are one node to the server would take each other's root away: it knows them by address and number.
 is_this_node() {
     [ -n "$ssi_mac" ] && find_other_owner "${ssi_ip%/*}" || return 0
-    why="$owner on $interface has the address ${ssi_ip%/*} of node $ssi_node, which this machine's boot device has, too: switch one off;"
+    why="$owner on $interface has the address ${ssi_ip%/*} of node $ssi_node, which this machine's boot device has, too: power one off;"
     why="$why if this one has left the cluster, let it boot over the network or format that device"
     return 1
 }
@@ -253,6 +253,6 @@ add_routes() {
 set_mtu() {
     for name in "${interface%".$ssi_vlan"}" "$interface"; do
         [ "$(cat "/sys/class/net/$name/mtu")" = "$1" ] || ip link set "$name" mtu "$1" 2>/dev/null ||
-            complain "$name: the card or its driver refuses an MTU of $1"
+            complain "$name: the NIC or its driver refuses an MTU of $1"
     done
 }

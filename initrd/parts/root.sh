@@ -3,7 +3,7 @@
 
 mount_shared_root() {
     [ -n "$ssi_server" ] || ssi_server=$server
-    [ -n "$ssi_server" ] || give_up "no server of the root: neither ssi.server= nor DHCP names one"
+    [ -n "$ssi_server" ] || give_up "no server of the root: neither ssi.server= nor DHCP gives one"
     # Both before the mount: the server identifies its clients and their locks by them.
     hostname "node$ssi_node"
     load nfsv4
@@ -13,8 +13,8 @@ mount_shared_root() {
     say "mounting $ssi_server:/ as node $ssi_node"
     advice="is the init node up, does it export the root to this address?"
     if [ -e /run/ssi/failover ]; then
-        advice="root failover waits until the majority of node $(cut -d ' ' -f 1 /etc/failover.members | tr '\n' ' ')is up and one serves the root."
-        advice="$advice If the others are broken: switch them off, and boot a node that has the root's disk with ssi.alone (README.hardmounts)"
+        advice="root failover waits for quorum among nodes $(cut -d ' ' -f 1 /etc/failover.members | tr '\n' ' ')and for one of them to serve the root."
+        advice="$advice If the others are broken: power them off, and boot a node that has the root disk with ssi.alone (see ha-recovery in the manual)"
     fi
     until output=$(mount -t nfs4 -o "$options" "$ssi_server:/" /root 2>&1); do
         try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: }; $advice"
@@ -104,7 +104,7 @@ require_own_number() {
             case ",$(hardware_address "$macs")," in *",$card,"*) return 0 ;; esac
         done
         give_up "node $ssi_node is the machine with $macs, not this one with $mac: if it has left the cluster, let it boot over the network or" \
-            "format its boot device; if its card was replaced: ssi-chnode $ssi_node --mac $mac"
+            "format its boot device; if its NIC was replaced: ssi-chnode $ssi_node --mac $mac"
     done </root/etc/clustertab
 }
 

@@ -95,7 +95,7 @@ def test_the_programs_of_the_director_are_clients_too(nodes: Nodes) -> None:
 
 
 def test_the_kernel_tells_the_daemon_of_each_listen_and_of_no_connection(nodes: Nodes) -> None:
-    nodes.do("ls /nodes/sys/kernel/tracing/instances/openssi_cvip_2 && ! grep 'looks at the sockets' /nodes/?.log")
+    nodes.do("ls /nodes/sys/kernel/tracing/instances/openssi_cvip_2 && ! grep 'polling the sockets' /nodes/?.log")
     assert nodes.do("on 2 python3 /listens.py").split() == ["listen", "close"]
     nodes.do("! grep test/ /nodes/sys/kernel/tracing/kprobe_events")
 

@@ -47,7 +47,7 @@ def lab(watch: Watch) -> Lab:
 def test_a_member_whose_corosync_ends_before_sbd_has_reached_it_is_reset(watch: Watch) -> None:
     machine = watch.members.with_hook("crash", CRASH_BEFORE_SBD).start(3)
     machine.wait_end(PATIENCE_S)
-    assert "corosync has ended" in machine.text and "the engine runs" not in machine.text
+    assert "corosync has ended" in machine.text and "the HA stack runs" not in machine.text
 
 
 def test_a_member_whose_corosync_has_crashed_says_so_before_its_reset(watch: Watch) -> None:
@@ -81,4 +81,4 @@ def test_a_server_whose_engine_ends_without_giving_the_root_away_is_reset(lab: L
     asked = "/in-layer grep -q Stopping.subdaemon /var/log/pacemaker/pacemaker.log"
     server.send(f"start kill -STOP {controller}; until {asked}; do sleep 1; done; kill -KILL {controller}\n{STOP}")
     eventually(lambda: not server.running or "] STOPPED 0." in server.text, "the end of the server", every=0.5)
-    assert not server.running and "without giving the root away" in server.text
+    assert not server.running and "without releasing the root filesystem" in server.text

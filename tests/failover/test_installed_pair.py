@@ -94,7 +94,7 @@ def claim_switched_off(machine: Machine, number: int) -> None:
     def is_believed() -> bool:
         machine.send(f"ssi-failover takeover --i-have-switched-it-off {number}\n")
         time.sleep(5)
-        return f"node {number} counts as switched off" in machine.text
+        return f"node {number} counts as powered off" in machine.text
 
     eventually(is_believed, f"the takeover on {machine.name}")
 
@@ -122,7 +122,7 @@ def test_a_split_brain_is_named_and_nothing_is_discarded_before_its_cure(members
     members.ok("onnode 2 mkdir /root/saved && onnode 2 cp -a --parents /mnt/srv/only-2 /root/saved")
     members.ok("ssi-failover discard 2 --yes 2>&1 | grep '/dev/vda1 is mounted'")
     members.ok("onnode 2 umount /mnt")
-    members.ok("ssi-failover discard 1 --yes 2>&1 | grep 'the one that is served'")
+    members.ok("ssi-failover discard 1 --yes 2>&1 | grep 'is the Primary'")
     assert "node 2 loses all that was written to /dev/vda1 " in members.ok("ssi-failover discard 2 --yes", on=2)
     members.wait_for_equal_copies()
     members.ok("ssi-failover move 2")
@@ -156,7 +156,7 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
     members.ok("ssi-status --check | grep 'ssi-failover update'")
     # As its upgrade does; dpkg succeeds even if the update fails.
     report = members.ok("dpkg-reconfigure openssi-failover")
-    assert "take part in root failover" in report and "not all members have the new engine" not in report
+    assert "take part in root failover" in report and "not all HA nodes have the new HA runtime" not in report
     first = members.server(PAIR)
     for on, other in ((first, 3 - first), (3 - first, first)):
         members.ok(f"({LOAD}) >/run/load.log 2>&1 & true", on=on)
@@ -193,4 +193,4 @@ def test_root_failover_is_switched_off_from_a_node_that_does_not_serve_the_root(
     members.shut_down("ssi-shutdown -r -t 1500 --force", on=2)
     members.switch_on(1, "shared")
     members.one.wait(PROMPT, BOOT_S)
-    members.ok("ssi-failover | grep 'is off' && findmnt --types ext4 /")
+    members.ok("ssi-failover | grep 'is disabled' && findmnt --types ext4 /")

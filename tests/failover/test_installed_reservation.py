@@ -82,7 +82,7 @@ def test_a_disk_without_reservations_is_refused(members: Members) -> None:
     members.resume(answered_yes)
     for order in ("test 2", "on"):
         members.ok(f"ssi-failover {order} --reserve-disk 2>&1 | grep 'error: .*persistent reservations'")
-    members.ok("ssi-failover | grep 'is off'")
+    members.ok("ssi-failover | grep 'is disabled'")
 
 
 def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> None:
@@ -90,12 +90,12 @@ def test_a_new_library_reaches_the_boot_devices_by_itself(members: Members) -> N
     # The trigger of any package with files in /usr; dpkg succeeds even if the update fails.
     install = "dpkg-trigger --no-await /usr && dpkg --triggers-only --pending"
     other = 3 - members.server(PAIR)
-    assert "each member gets" not in members.ok(install, on=other)
+    assert "each HA node gets" not in members.ok(install, on=other)
     library = "$(realpath /usr/lib/*/libknet.so.1)"
     members.ok(f"(cat {library}; echo) >/srv/new && mv /srv/new {library}")
     members.ok("ssi-ksync --check 2>&1 | grep 'out of date (.*/libknet.so.1)'")
     report = members.ok(install, on=other)
-    assert "libknet.so.1 when it restarts" in report and "not all members" not in report
+    assert "libknet.so.1 when it restarts" in report and "not all HA nodes" not in report
     members.ok(f"ssi-failover test {other}", on=3 - other)
     members.lab.machines[other].wait_end(BOOT_S)
     members.start_own(other)

@@ -40,15 +40,15 @@ from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.boot
 
-EQUAL = "both copies of the root are equal"
-OLD = "may be old: waiting for the other one"
+EQUAL = "both DRBD replicas are UpToDate"
+OLD = "may be Outdated: waiting for its peer"
 
 
 def cut_off(machine: Machine) -> None:
     """Take the interconnect from ``machine``: it must reset itself, and never take its own copy for the newer one."""
     machine.monitor("set_link", name="inside", up=False)
     machine.wait_end(PATIENCE_S)
-    assert "is old from now on" not in machine.text
+    assert "is Outdated from now on" not in machine.text
 
 
 def cut_power(lab: Lab) -> None:
@@ -167,7 +167,7 @@ def test_each_disk_fails_in_turn_and_the_old_copy_waits_for_the_new_one(project:
         # The room loses its power, and the node with the old copy is the first to come back.
         cut_power(lab)
         old = members.start(first)
-        old.wait("majority of node 1 2 3", PATIENCE_S)
+        old.wait("quorum among nodes 1 2 3", PATIENCE_S)
         members.start(3)
         old.wait(OLD, PATIENCE_S)
         assert small_members.SERVES not in old.text
@@ -187,9 +187,9 @@ def test_the_witness_says_that_only_an_old_copy_is_left(project: Project, tmp_pa
         second.wait("WRITTEN ", PATIENCE_S)
         rules = "for port in sport dport; do /usr/bin/ip rule {} ipproto 6 $port 7788 blackhole; done"
         ask_layer(second, rules.format("add"))  # corosync still reaches it
-        first.wait("is old from now on", PATIENCE_S)
+        first.wait("is Outdated from now on", PATIENCE_S)
         lab.machines.pop(1).kill()
-        third.wait("no node can serve the root: node 1 is down, node 2 has an old copy", PATIENCE_S)
+        third.wait("no node can serve the root: node 1 is down, node 2 has an Outdated replica", PATIENCE_S)
         assert small_members.SERVES not in second.text
         first = members.start(1)
         wait_for_writers(lab)
@@ -213,14 +213,14 @@ def test_an_old_copy_is_served_neither_beside_a_broken_disk_nor_after_a_split_br
         first, second, _ = (worn.start(number) for number in members.numbers)
         first.wait(f"{OLD}|{small_members.SERVES}", PATIENCE_S)
         assert small_members.SERVES not in first.text
-        second.wait("DRBD cannot use the copy", PATIENCE_S)
+        second.wait("DRBD cannot use the replica", PATIENCE_S)
         cut_power(lab)
 
         members.start(1, "ssi.alone").wait(r"WRITTEN 1-\d+\.", PATIENCE_S)
         cut_power(lab)
         second, _ = members.start(2), members.start(3)
         second.wait(r"WRITTEN 2-\d+\.", PATIENCE_S)
-        members.start(1).wait("split brain: node 2 serves its copy", PATIENCE_S)
+        members.start(1).wait("split brain: node 2 is Primary", PATIENCE_S)
         cut_power(lab)
 
         # The engine tries node 1 first; node 2 must not take that for its success.
@@ -263,7 +263,7 @@ def test_a_root_that_stops_each_server_is_repaired_as_the_readme_says(project: P
         second = members.start(2, "ssi.alone")
         second.wait(r"WRITTEN 2-\d+\.", PATIENCE_S)
         first = members.start(1)
-        first.wait(r"DRBD knows nothing[\s\S]*WRITTEN 1-\d+\.", PATIENCE_S)
+        first.wait(r"DRBD has no metadata[\s\S]*WRITTEN 1-\d+\.", PATIENCE_S)
         discard_first_copy(lab)
         second.wait(EQUAL, PATIENCE_S)
         written = switch_all_off(lab)

@@ -40,7 +40,7 @@ def start_while_cut(watch: Watch, switch: FaultySwitch, number: int, missed: int
     watch.pass_time(3 * MEETING_S)
     watch.wait_for_writers(2)
     assert (watch.resets, find_server(lab)) == expected
-    assert f"node {missed} is a member, but does not answer" in lab.machines[number].text
+    assert f"node {missed} is a Corosync member, but does not answer" in lab.machines[number].text
     assert "on the root" not in lab.machines[number].text
     switch.cuts = ()
     watch.wait_for_all()

@@ -159,6 +159,6 @@ def test_a_node_without_its_key_cannot_write_and_resets_itself(project: Project,
         "-append", f"console=ttyS0 {GUEST_ARGUMENTS} quiet loglevel=6 ssi.root=UUID=0e57fc0c",
     ]  # fmt: skip
     with Machine("node", argv, tmp_path) as machine:
-        machine.wait("this node may not write to the root's disk any more: reset", PATIENCE_S)
+        machine.wait("this node may not write to the root disk any more: reset", PATIENCE_S)
         machine.wait_end(PATIENCE_S)
         assert "".join(f"{line}\n" for line in re.findall(r"PLAY: (.*?)\r?\n", machine.text)) == _EXPECTED

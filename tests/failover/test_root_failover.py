@@ -63,7 +63,7 @@ def test_the_init_role_moves_and_the_engine_fences_the_node_that_has_left_it(mem
     members.expect_init_role(3 - first)
     members.until(f"onnode {3 - first} systemctl is-active late", r"^active$", BOOT_S, on=3)
     members.ok(f"! onnode {first} systemctl is-active late", on=3)
-    members.ok(f"onnode {3 - first} ssi-create --undo --force --yes 2>&1 | grep 'root failover is on'", on=3)
+    members.ok(f"onnode {3 - first} ssi-create --undo --force --yes 2>&1 | grep 'root failover is enabled'", on=3)
     members.ok(f"ssi-failover test {3 - first} 2>&1 | grep 'serves the root'", on=3)
     assert f"node {first} was fenced after" in members.ok(f"ssi-failover test {first}", on=3)
     members.lab.machines[first].wait_end(BOOT_S)

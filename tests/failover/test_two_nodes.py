@@ -35,7 +35,7 @@ from openssi_build.upstream.chroot import Chroot
 pytestmark = pytest.mark.boot
 
 ASKS = "may still write to the root"
-EQUAL = "both copies of the root are equal"
+EQUAL = "both DRBD replicas are UpToDate"
 TAKEOVER = "ssi-failover takeover --i-have-switched-it-off {}\r"
 
 

@@ -77,7 +77,7 @@ def test_the_witness_chooses_one_of_two_nodes_that_run(project: Project, tmp_pat
             """The other node starts again while it reaches the witness alone, and must not take the vote."""
             watch.until(lambda: watch.resets == resets, f"the reset of node {3 - server}")
             watch.wait_for_writers(1)
-            watch.until(lambda: "the engine runs" in lab.machines[3 - server].text, "its engine")
+            watch.until(lambda: "the HA stack runs" in lab.machines[3 - server].text, "its engine")
             watch.pass_time(3 * MEETING_S)
             watch.wait_for_writers(1)
             assert (watch.resets, find_server(lab)) == (resets, server)

@@ -20,7 +20,7 @@ def _parser() -> Parser:
     parser.add_argument("-v", "--verbose", action="store_true", help="all nodes: number, state, name, address, role")
     add_node_sets(parser)
     parser.add_argument("--cvip", action="store_true", help="who serves which port of the cluster virtual IP")
-    parser.add_argument("-V", "--node", metavar="NODE", help="all that is known of this node, by number or name")
+    parser.add_argument("-V", "--node", metavar="NODE", help="details of this node, by number or name")
     return parser
 
 

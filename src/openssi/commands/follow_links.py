@@ -20,7 +20,7 @@ _LOOK_S = 30.0  # mklocalfile, on any node, can bring a CDSL in another director
 
 
 def _parser() -> Parser:
-    return make_parser("follow-links", "Put context-dependent links back that programs replace, until stopped.")
+    return make_parser("follow-links", "Restore context-dependent links that programs replace, until stopped.")
 
 
 def main(argv: Sequence[str]) -> int:

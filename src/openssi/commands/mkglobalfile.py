@@ -45,6 +45,6 @@ def _number(root: Path, node: str | None) -> int:
     if number is None:
         raise Error(
             "/run/ssi/nodenum: this machine is not a node of a running cluster",
-            hint="name the node whose copy is kept: --node NODE",
+            hint="specify the node whose copy is kept: --node NODE",
         )
     return number

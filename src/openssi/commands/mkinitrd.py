@@ -39,7 +39,7 @@ def _parser() -> Parser:
     mode.add_argument(
         "--list-drivers", nargs="?", const="", metavar="ID|NAME", help="list the kernel's network drivers"
     )
-    mode.add_argument("--verify", action="store_true", help="boot the image in qemu with each network card")
+    mode.add_argument("--verify", action="store_true", help="boot the image in qemu with each NIC model")
     return parser
 
 
@@ -54,7 +54,7 @@ def main(argv: Sequence[str]) -> int:
     version = options.version or options.kernel
     if options.all:
         if version or options.output or options.report or options.verify or options.list_drivers is not None:
-            raise Error("--all: goes with no kernel, no --output and no other task", hint="leave one out")
+            raise Error("--all: not allowed with a kernel, --output or another action", hint="leave one out")
         return _make_all(options, root)
     version = version or os.uname().release
     kernel = find_kernel_modules(root, version)
@@ -189,5 +189,5 @@ def _verify(root: Path, kernel: Modules, image: Path, *, as_json: bool) -> int:
     if as_json:
         print(json.dumps([result.data() for result in results], indent=2))
     if not results:
-        raise Error(f"{image}: qemu emulates no card that a driver in it is for")
+        raise Error(f"{image}: qemu emulates no NIC that it has a driver for")
     return 0 if all(result.lease for result in results) else 1

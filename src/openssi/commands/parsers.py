@@ -75,7 +75,7 @@ def make_parser(
     common.add_argument(
         "--version", action="version", version=f"{name} (OpenSSI) {openssi.__version__}", help="print the version"
     )
-    common.add_argument(*(["-h"] if short_help else []), "--help", action="help", help="print this text")
+    common.add_argument(*(["-h"] if short_help else []), "--help", action="help", help="print this help")
     return parser
 
 

@@ -40,7 +40,7 @@ def main(argv: Sequence[str]) -> int:
         if not nodes.refresh_cluster(root, print):
             raise Error(
                 "the NFS server has not taken all exports: a node may get no root",
-                hint="correct what the warning names, then systemctl restart openssi-refresh",
+                hint="fix what the warning reports, then systemctl restart openssi-refresh",
             )
     return 0
 
@@ -60,4 +60,4 @@ def follow_card(root: Path) -> None:
     if card and card != cluster.settings.interface:
         path = root / configuration.SETTINGS
         files.write_file(path, keep_comments(path, dataclasses.replace(cluster.settings, interface=card).text))
-        print(f"the interconnect's card is {card} now, not {cluster.settings.interface}")
+        print(f"the interconnect interface is {card} now, not {cluster.settings.interface}")

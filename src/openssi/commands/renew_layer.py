@@ -11,7 +11,7 @@ from openssi.core import run
 
 
 def _parser() -> Parser:
-    return make_parser("renew-layer", "Give the members of root failover the installed programs and libraries.")
+    return make_parser("renew-layer", "Update the HA runtime with the installed programs and libraries.")
 
 
 def main(argv: Sequence[str]) -> int:
@@ -19,5 +19,5 @@ def main(argv: Sequence[str]) -> int:
     _parser().parse_args(argv)
     if not (names := enable.renew_layer(root_directory())):
         return 0
-    print(f"root failover: each member gets {names} when it restarts", flush=True)
+    print(f"root failover: each HA node gets {names} when it restarts", flush=True)
     return run.run_interactive(["/usr/lib/openssi/renew-initrds"], has_input=False)

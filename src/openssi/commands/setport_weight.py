@@ -17,16 +17,16 @@ from openssi.cvip.port_weights import PortWeight
 def _parser() -> Parser:
     parser = make_parser(
         "setport_weight",
-        "Let the cluster virtual IP distribute connections to these ports over the nodes that listen on them.",
+        "Load-balance these ports of the cluster virtual IP across the nodes that listen on them (the real servers).",
         writes=True,
     )
     parser.add_argument("--start-port", type=int, metavar="PORT", required=True, help="the first port, TCP and UDP")
     parser.add_argument("--end-port", type=int, metavar="PORT", help="the last one; default: the first")
     parser.add_argument(
         "--weight", type=int, metavar="WEIGHT", default=1,
-        help="a node with weight 2 gets twice as many connections as one with 1 (default); 0: do not distribute",
+        help="a node with weight 2 gets twice as many connections as one with 1 (default); 0: no load balancing",
     )  # fmt: skip
-    parser.add_argument("--by-load", action="store_true", help="a quiet node gets more connections than a busy one")
+    parser.add_argument("--by-load", action="store_true", help="an idle node gets more connections than a busy one")
     add_node_sets(parser)
     return parser
 
@@ -45,7 +45,7 @@ def main(argv: Sequence[str]) -> int:
     last = options.start_port if options.end_port is None else options.end_port
     if options.start_port == last == port_weights.NFS:
         raise Error(
-            f"port {last}: NFS is never balanced: its server keeps a state for each client",
+            f"port {last}: NFS is never load-balanced: its server keeps state for each client",
             hint="see README.nfs-server",
         )
     try:

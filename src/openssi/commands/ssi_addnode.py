@@ -24,22 +24,24 @@ from openssi.netboot.dhcp import DhcpLease
 
 
 def _parser(name: str = "ssi-addnode") -> Parser:
-    parser = make_parser(name, "Put a machine into the cluster.", reports=True, writes=True, asks=True)
+    parser = make_parser(name, "Add a machine to the cluster.", reports=True, writes=True, asks=True)
     parser.add_argument(
         "--node-number", type=int, metavar="N", help=f"1 to {clustertab.HIGHEST} (default: the lowest free)"
     )
     parser.add_argument(
         "--mac",
         metavar="MAC|waiting",
-        help="hardware address of its card on the interconnect; 'waiting': the one machine that waits",
+        help="MAC address of its interconnect NIC; 'waiting': the only waiting machine",
     )
-    parser.add_argument("--ip", metavar="ADDRESS", help="its address there (default: the network's with its number)")
+    parser.add_argument("--ip", metavar="ADDRESS", help="its IP address there (default: the network's with its number)")
     parser.add_argument("--boot-protocol", metavar="P|E", help="PXE or Etherboot (default: P)")
     parser.add_argument("--nodename", metavar="NAME", help="its hostname (default: node<N>)")
-    parser.add_argument("--failover", action="store_true", default=None, help="it can reach the root's disk")
+    parser.add_argument(
+        "--failover", action="store_true", default=None, help="it can serve the root filesystem (HA node)"
+    )
     many = parser.add_mutually_exclusive_group()
     many.add_argument("--waiting", action="store_true", help="only list the machines that wait to be added")
-    many.add_argument("--all-waiting", action="store_true", help="add all machines that wait, by hardware address")
+    many.add_argument("--all-waiting", action="store_true", help="add all waiting machines, in order of MAC address")
     many.add_argument(
         "--from",
         dest="list",
@@ -60,7 +62,7 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
         return _list_waiting(cluster, as_json=options.json)
     if options.all_waiting or options.list:
         if options.node_number is not None or options.mac or options.ip or options.nodename or options.failover:
-            parser.error("--from and --all-waiting: of the answers expected --boot-protocol alone")
+            parser.error("--from and --all-waiting: expected no answer but --boot-protocol")
         listed_nodes = (
             node_lists.read_node_list(options.list) if options.list else node_lists.list_waiting_nodes(cluster)
         )
@@ -158,7 +160,7 @@ def _only_waiting(cluster: Cluster) -> str:
     if len(macs) != 1:
         raise Error(
             f"--mac waiting: expected one machine that waits, found {', '.join(macs) or 'none'}",
-            hint="name it: --mac MAC",
+            hint="specify it: --mac MAC",
         )
     return macs[0]
 
@@ -189,7 +191,7 @@ def _ask(cluster: Cluster, console: Console, options: argparse.Namespace) -> Nod
         if reason := failover_members.explain_no_init_flag(cluster.root, number):
             console.say(f"It will be an ordinary node, since it {reason}.")
         else:
-            failover = console.yes("Root failover: does this node reach the root's disk", default=False)
+            failover = console.yes("Root failover: can this node access the root disk", default=False)
     request = NodeRequest(number, mac, ip, protocol, name, failover)
     node = node_requests.check_request(cluster, request)
     console.say(f"  {name}: {node.line.strip()}")

@@ -28,17 +28,21 @@ def _parser() -> Parser:
     parser.add_argument(
         "--device", metavar="DEVICE|none", help="local boot device, a partition with a filesystem; 'none' removes it"
     )
-    parser.add_argument("--mac", metavar="MAC", help="hardware address of its card on the interconnect")
-    parser.add_argument("--ip", metavar="ADDRESS", help="its address there")
+    parser.add_argument("--mac", metavar="MAC", help="MAC address of its interconnect NIC")
+    parser.add_argument("--ip", metavar="ADDRESS", help="its IP address there")
     parser.add_argument("--boot-protocol", metavar="P|E", help="PXE or Etherboot")
     parser.add_argument("--nodename", metavar="NAME", help="its hostname, from its next boot on")
-    parser.add_argument("--failover", action="store_true", default=None, help="it can reach the root's disk")
+    parser.add_argument(
+        "--failover", action="store_true", default=None, help="it can serve the root filesystem (HA node)"
+    )
     parser.add_argument(
         "--force",
         action="store_true",
-        help="another address although the node is up: onnode reaches it after its next boot",
+        help="change the address even if the node is up: onnode reaches it after its next boot",
     )
-    parser.add_argument("--no-failover", dest="failover", action="store_false", help="it cannot reach the root's disk")
+    parser.add_argument(
+        "--no-failover", dest="failover", action="store_false", help="it cannot serve the root filesystem"
+    )
     return parser
 
 
@@ -49,7 +53,7 @@ def main(argv: Sequence[str]) -> int:
     shown = None
     if options.node is None:
         if not prompt.at_console():
-            raise Error("no node named", hint="ssi-chnode NODE --device DEVICE")
+            raise Error("no node specified", hint="ssi-chnode NODE --device DEVICE")
         shown = _ask(configuration.load_cluster(root), Console(), options)
     elif options.failover and not options.device and not options.dry_run and prompt.at_console():
         shown = _ask_missing_device(configuration.load_cluster(root), Console(), options)
@@ -112,7 +116,7 @@ def _list_device_warnings(root: Path, node: Node, changed: Node, *, written: boo
     """Yield a line for what a boot device still has of ``node``; the present one was ``written`` just now, or not."""
     uuids = {name for name in (node.bootdev, changed.bootdev) if name and name.startswith("UUID=")}
     if len(uuids) == 2 and failover_settings.takes_part(root, node):  # a label might name the same device
-        yield f"node {node.number}: if {node.bootdev} still exists, erase it: it has the engine and its key"
+        yield f"node {node.number}: if {node.bootdev} still exists, erase it: it has the HA runtime and its key"
     if changed.ip != node.ip and changed.bootdev and not written:
         yield f"node {node.number}: {changed.bootdev} still has the address {node.ip}: let it boot from the network once"
 
@@ -122,7 +126,7 @@ def _list_machine_warnings(cluster: Cluster, number: int) -> Iterator[str]:
     for place in node_mentions.list_hardware_lines(cluster.root, number):
         yield f"{place}: was written for the former machine of node {number}: check it before another one starts"
     if root_disk_boot.has_own_network(cluster.root, number) and number in cluster.root_capable:
-        yield f"node {number}: without root failover it needs the name of the new card in its /etc/network/interfaces"
+        yield f"node {number}: without root failover it needs the name of the new interface in its /etc/network/interfaces"
 
 
 def _install_device(cluster: Cluster, node: Node, name: str) -> None:

@@ -65,18 +65,24 @@ def _parser() -> Parser:
     answer = parser.add_argument_group("answers (those that are missing are asked for at a console)")
     answer.add_argument("--answers", type=Path, metavar="FILE", help="a TOML file of answers; options take precedence")
     answer.add_argument("--node-number", type=int, metavar="N", help=f"1 to {clustertab.HIGHEST}")
-    answer.add_argument("--interconnect", metavar="CARD", help="name or static address of the card")
+    answer.add_argument("--interconnect", metavar="CARD", help="name or static address of the interconnect interface")
     answer.add_argument("--boot-protocol", metavar="P|E", help="PXE or Etherboot")
     answer.add_argument("--cvip", metavar="ADDRESS", help="the cluster's virtual address; empty: none")
     answer.add_argument("--clustername", metavar="NAME", help="resolves to the CVIP")
-    answer.add_argument("--root-failover", type=_yes, metavar="yes|no", help="may other nodes take over the root?")
-    answer.add_argument("--service-address", metavar="ADDRESS", help="where the root is served (default: the last)")
+    answer.add_argument(
+        "--root-failover", type=_yes, metavar="yes|no", help="may other nodes take over the root filesystem?"
+    )
+    answer.add_argument(
+        "--service-address",
+        metavar="ADDRESS",
+        help="floating address of the NFS root (default: the last of the network)",
+    )
     answer.add_argument("--pool", metavar="FIRST-LAST", help="addresses for machines that wait to be added")
     answer.add_argument("--kernel-arguments", metavar="WORDS", help="for every node, such as console=ttyS0,115200")
     parser.add_argument("--check", action="store_true", help="only check the answers and print a summary")
-    parser.add_argument("--cards", action="store_true", help="list the network cards that have an address")
+    parser.add_argument("--cards", action="store_true", help="list the network interfaces that have an address")
     parser.add_argument("--undo", action="store_true", help="restore the machine as it was before")
-    parser.add_argument("--force", action="store_true", help="with --undo: although there are other nodes")
+    parser.add_argument("--force", action="store_true", help="with --undo: even if there are other nodes")
     return parser
 
 
@@ -119,7 +125,7 @@ def _require_same_engine(root: Path, complete: CheckedAnswers) -> None:
         ("--root-failover", complete.failover == cluster.settings.root_failover),
     ):
         if not same:
-            raise Error(f"{option}: cannot change while root failover is on", hint=failover_settings.OFF_HINT)
+            raise Error(f"{option}: cannot change while root failover is enabled", hint=failover_settings.OFF_HINT)
 
 
 def _given(options: argparse.Namespace) -> Answers:
@@ -158,8 +164,10 @@ def _ask(root: Path, console: Console, first_answers: Answers, list_cards: Calla
             f"Node number, 1 to {clustertab.HIGHEST}", clustertab.parse_node_number, str(before.node_number or 1)
         )
     if nic is None:
-        none = "no card has an address; configure one in another terminal, then R"
-        nic = console.choose("Card for the interconnect, a private network", list_cards, answers.find_card, none).ip
+        none = "no interface has an address; configure one in another terminal, then R"
+        nic = console.choose(
+            "Interface for the interconnect, a private network", list_cards, answers.find_card, none
+        ).ip
     if protocol is None:
         protocol = console.ask(
             "Network boot by (P)XE or (E)therboot",
@@ -176,7 +184,8 @@ def _ask(root: Path, console: Console, first_answers: Answers, list_cards: Calla
         name = console.ask("Clustername", answers.check_hostname, before.clustername)
     if failover is None:
         failover = console.yes(
-            "Root failover (the root is on a disk that other nodes reach too)", default=bool(before.root_failover)
+            "Root failover (the root filesystem is on shared storage, or will use DRBD)",
+            default=bool(before.root_failover),
         )
     new_answers = Answers(number, nic, protocol, cvip, name, failover)
     return answers.merge_answers(before, answers.merge_answers(first_answers, new_answers))

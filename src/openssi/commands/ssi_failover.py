@@ -30,37 +30,40 @@ _CONVERSIONS = {"convert": drbd_metadata.convert_root, "unconvert": drbd_metadat
 def _parser() -> Parser:
     parser = make_parser(
         "ssi-failover",
-        "Let another node take over the root when the one that serves it fails.",
+        "Manage root failover: another node takes over the root filesystem when its server fails.",
         reports=True,
         writes=True,
         asks=True,
     )
     parser.add_argument(
-        "--witness", metavar="NODE", action="append", help="with on: a node that votes, but can't reach the root's disk"
+        "--witness",
+        metavar="NODE",
+        action="append",
+        help="with on: a quorum-only node, which votes but cannot serve the root filesystem",
     )
     parser.add_argument(
         "--witness-host",
         metavar="ADDRESS",
-        help="with on: a machine outside of the cluster that votes, when there are two members",
+        help="with on: a quorum device outside the cluster, for an even number of HA nodes",
     )
     parser.add_argument(
         "--copy",
         metavar="[POINT=]NODE:DISK[:METADATA]",
         action="append",
         default=[],
-        help="with on, twice: two nodes have the root, or the filesystem on POINT, on disks of their own, "
-        "and DRBD keeps them equal; later once: another disk",
+        help="with on, twice: the two DRBD replicas of the root filesystem, or of the one on POINT; "
+        "later, once: a replacement disk",
     )
     parser.add_argument(
         "--reserve-disk",
         action="store_true",
-        help="with on: the shared disk refuses what a lost node writes; with test, before on: try that instead of a reset",
+        help="with on: fence by SCSI-3 reservations; with test, before on: test those instead of a reset",
     )
     parser.add_argument(
         "--i-have-switched-it-off",
         metavar="NODE",
         dest="switched_off",
-        help="with takeover: the lost one of two members without a witness; if it still runs, the root is destroyed",
+        help="with takeover: manually fence the lost node of a two-node cluster; if it still runs, data is destroyed",
     )
     parser.add_argument(
         "action",
@@ -68,14 +71,14 @@ def _parser() -> Parser:
         choices=("status", "on", "off", "update", "move", *_OF_A_NODE, "takeover", *_CONVERSIONS),
         default="status",
         help="default: status; update: after a change of /cluster/etc/failover.toml or of the nodes; "
-        "discard: end a split brain by overwriting a node's copy; "
-        "convert: make room for DRBD's metadata in the root's partition",
+        "discard: resolve a split brain by overwriting a node's DRBD replica; "
+        "convert: free space for DRBD's metadata in the root partition",
     )
     parser.add_argument(
         "node",
         metavar="NODE",
         nargs="?",
-        help="with move: where to, default any that can; with standby, unstandby, test and discard: which",
+        help="with move: the target (default: any eligible node); with standby, unstandby, test and discard: the node",
     )
     return parser
 
@@ -86,7 +89,7 @@ def _parse_options(argv: Sequence[str]) -> argparse.Namespace:
     if bool(options.switched_off) != (options.action == "takeover"):
         parser.error("expected takeover --i-have-switched-it-off NODE")
     if options.node and options.action not in ("move", *_OF_A_NODE):
-        parser.error(f"{options.action}: expected no other word")
+        parser.error(f"{options.action}: expected no more arguments")
     if not options.node and options.action in _OF_A_NODE:
         parser.error(f"{options.action}: expected a node")
     if (options.witness or options.witness_host or options.copy) and options.action != "on":
@@ -140,11 +143,13 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
         case "discard":
             return _discard(cluster, settings, options)
         case "test" if options.reserve_disk:
-            raise Error("--reserve-disk: root failover is on already", hint="without it, test tries the engine's fence")
+            raise Error(
+                "--reserve-disk: root failover is already enabled", hint="without it, test uses the configured fencing"
+            )
         case "test":
             node = cluster.find(options.node)
             if node in failover_settings.list_fenced_by_hand(cluster, settings):
-                raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see README.hardmounts")
+                raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see ha-fencing in the manual")
             _require_layer(cluster)
             quorum.require_majority_without(cluster.root, [node.number], "ssi-failover")
             print(fence_trial.try_engine_fence(cluster, node.number, print_warning, dry=options.dry_run))
@@ -158,13 +163,13 @@ def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
     elif options.action == "test":
         fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
     elif options.action in ("move", "update", *_OF_A_NODE):
-        raise Error(f"{options.action}: root failover is off", hint="ssi-failover on")
+        raise Error(f"{options.action}: root failover is disabled", hint="ssi-failover on")
     elif options.json:
         print(json.dumps({"on": False}))
     elif failover_settings.is_member(cluster.root):
         print("root failover ends with the next restart of the cluster: ssi-shutdown -r")
     else:
-        print("root failover is off: ssi-failover on")
+        print("root failover is disabled: ssi-failover on")
     return 0
 
 
@@ -193,8 +198,10 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
     print(loss, flush=True)
     if not options.yes:
         if not prompt.at_console():
-            raise Error("nothing is discarded without --yes", hint="save what you need first: see README.drbd")
-        if not prompt.Console().yes(f"Overwrite the copies on node {number}", default=False):
+            raise Error(
+                "nothing is discarded without --yes", hint="save what you need first: see ha-recovery in the manual"
+            )
+        if not prompt.Console().yes(f"Overwrite the DRBD replicas on node {number}", default=False):
             return 1
     with failover_settings.lock_members(cluster.root):  # not before: the answer may take hours
         if failover_settings.read_failover_settings(cluster.root) != settings:
@@ -203,19 +210,19 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
                 hint=f"run it again: ssi-failover discard {number}",
             )
         drbd.discard_copies(cluster, number)
-    print(f"DRBD fills the copy on node {number} again; ssi-failover says how far it is")
+    print(f"DRBD is resyncing the replica on node {number}; ssi-failover shows the progress")
     return 0
 
 
 def _require_other_copy(cluster: Cluster) -> None:
     if other := drbd.query_other_copy(cluster.init_node.number):
-        raise Error(f"the other copy of the root cannot be served: {other}", hint="see README.drbd")
+        raise Error(f"the other DRBD replica cannot become Primary: {other}", hint="see ha-recovery in the manual")
 
 
 def _require_layer(cluster: Cluster) -> None:
     if not failover_settings.is_member(cluster.root):
         raise Error(
-            "this node did not boot with the HA layer",
+            "this node did not boot with the HA runtime",
             hint=f"ask on node {cluster.init_node.number}; after ssi-failover on, restart the cluster: ssi-shutdown -r",
         )
 
@@ -252,7 +259,9 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
         settings = replace(settings, witness_host=parse_ipv4(options.witness_host))
     if options.reserve_disk:
         if settings.copies:
-            raise Error("--reserve-disk: expected a shared disk, but each node has a copy", hint="see README.drbd")
+            raise Error(
+                "--reserve-disk: expected shared storage, but the nodes have DRBD replicas", hint="see README.drbd"
+            )
         settings = replace(settings, reserve_disk=True)
     if options.copy:
         settings = drbd.find_copies(cluster, settings, options.copy)
@@ -262,10 +271,10 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
         # Members that boot with the HA layer would take the root from this node, which boots without it.
         if present is None and failover_settings.read_failover_settings(cluster.root):
             _remove(cluster)
-            print("root failover stays off", file=sys.stderr)
+            print("root failover stays disabled", file=sys.stderr)
             first = cluster.init_node
             print_warning(
-                f"node {first.number}: start it from the root's disk: {first.bootdev} may have the engine and its keys"
+                f"node {first.number}: start it from the root disk: {first.bootdev} may have the HA runtime and its keys"
             )
         elif present is None and not options.dry_run:
             drbd_metadata.wipe_metadata(cluster)
@@ -304,7 +313,7 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
         listing = "".join(remote_commands.ask_node(number, ["ip", "-json", "address"]))
         if find_outside_card(cvip, parse_links(listing.encode())) is None:
             yield (
-                f"node {number}: has no card in the network of the CVIP {cvip}: "
+                f"node {number}: has no interface in the network of the CVIP {cvip}: "
                 "the CVIP is gone while it serves the root (see README.CVIP)"
             )
 
@@ -313,17 +322,17 @@ def _switch_off(cluster: Cluster, *, dry: bool) -> int:
     root_disk_boot.require_own_network(cluster)
     moved_filesystems.require_init_node_first(cluster)
     if dry:
-        print("! nodes boot without the HA layer, the init node from the root's disk")
+        print("! nodes boot without the HA runtime, the init node from the root disk")
         return 0
     devices = _remove(cluster)
     first = cluster.init_node
     print(
         "root failover ends with the next restart of the cluster; do it now, ssi-shutdown -r: "
-        f"start node {first.number} from the root's disk, and no other"
+        f"start node {first.number} from the root disk, and no other"
     )
     if first.bootdev:
         print(
-            f"its boot device {first.bootdev} keeps the engine and its keys: unless you switch root failover on again, "
+            f"its boot device {first.bootdev} keeps the HA runtime and its keys: unless you enable root failover again, "
             f"erase it after the restart, and run ssi-chnode {first.number} --device none"
         )
     devices.require_written()

@@ -80,7 +80,7 @@ def _check_words(parser: Parser, options: argparse.Namespace) -> None:
         case "reset" if not options.nodes or options.kernel or options.arguments is not None:
             parser.error("reset: expected --nodes alone")
         case "list" | "back" if options.nodes or options.kernel or options.arguments is not None:
-            parser.error(f"{options.action}: expected no other word")
+            parser.error(f"{options.action}: expected no more arguments")
     if options.exclude and not options.nodes:
         parser.error("--exclude: expected --nodes too")
 
@@ -118,12 +118,10 @@ def _require_bootable(cluster: Cluster, numbers: Sequence[str], choice: KernelCh
     """Raise Error for the image of the members of root failover, and for another second image on one of them."""
     variant, hint = choice.kernel.partition("@")[2], f"choose {choice.version}"
     if variant == failover_settings.VARIANT:
-        raise Error(
-            f"kernel {choice.kernel}: only for members of root failover, which take it by themselves", hint=hint
-        )
+        raise Error(f"kernel {choice.kernel}: only for HA nodes, which use it automatically", hint=hint)
     for number in numbers:
         if variant and failover_settings.takes_part(cluster.root, cluster.node(int(number))):
-            raise Error(f"node {number}: a member of root failover boots only the image with the HA layer", hint=hint)
+            raise Error(f"node {number}: an HA node boots only the image with the HA runtime", hint=hint)
 
 
 def _chosen_nodes(cluster: Cluster, options: argparse.Namespace) -> list[int]:

@@ -23,7 +23,7 @@ from openssi.cvip import port_weights
 
 
 def _parser() -> Parser:
-    parser = make_parser("ssi-rmnode", "Take a node, or a set of nodes, out of the cluster.", writes=True, asks=True)
+    parser = make_parser("ssi-rmnode", "Remove a node, or a set of nodes, from the cluster.", writes=True, asks=True)
     parser.add_argument("node", metavar="NODE", help="number, name or address, or a set such as 2-5,9 or @down")
     parser.add_argument("--force", action="store_true", help="even if it is up, or its state is unknown")
     return parser

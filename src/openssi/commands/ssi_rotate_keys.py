@@ -16,9 +16,7 @@ from openssi.core import run
 
 
 def _parser() -> Parser:
-    return make_parser(
-        "ssi-rotate-keys", "Replace the ssh host keys and the key of the membership on all nodes.", writes=True
-    )
+    return make_parser("ssi-rotate-keys", "Replace the ssh host keys and the membership key on all nodes.", writes=True)
 
 
 def main(argv: Sequence[str]) -> int:
@@ -37,7 +35,7 @@ def main(argv: Sequence[str]) -> int:
         print("the membership has a new key")
         all_reached = host_keys.replace_host_keys(root, lambda line: print(line, file=sys.stderr))
     if not all_reached:
-        print("ssi-rotate-keys: call it again when these nodes are up or off", file=sys.stderr)
+        print("ssi-rotate-keys: run it again when these nodes are up or off", file=sys.stderr)
     print("sshd has new host keys; whoever connects from outside is asked about them:")
     for path in public:
         print(run.output(["ssh-keygen", "-l", "-f", path], timeout=run.PATIENCE_S).decode().strip())

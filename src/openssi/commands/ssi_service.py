@@ -94,7 +94,7 @@ def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: boo
     with configuration.lock_cluster(root):
         settings = port_weights.read_cvip_settings(root)
         port_weights.write_cvip_settings(root, settings.with_drained(numbers, drained=drained))
-    effect = "no new connections to the CVIP; open ones go on" if drained else "connections to the CVIP again"
+    effect = "no new connections to the CVIP; open ones continue" if drained else "connections to the CVIP again"
     for number in numbers:
         print(f"node {number} gets {effect}")
     return 0

@@ -24,7 +24,7 @@ from openssi.core.errors import Error
 _DOWN_S = 180.0
 _UP_S = 900.0
 _SERVES = "still serves the root"
-_FORCE_HINT = "see ssi-failover; --force goes on"
+_FORCE_HINT = "see ssi-failover; --force overrides"
 # Past logind: without polkit it denies --check-inhibitors=no to root, too.
 _FORCED = 'systemctl "$1" || systemctl start --no-block --job-mode=replace-irreversibly "$1.target"'
 _STATE = "/usr/lib/openssi/set-state"
@@ -35,8 +35,8 @@ _STAY_UP = ["sh", "-c", f"systemctl is-system-running | grep -qx 'running\\|degr
 def _parser() -> Parser:
     parser = make_parser(
         "ssi-shutdown",
-        "Power off (-h) or reboot (-r) the cluster: first the nodes, all at once, then the init node, whose disk "
-        "is everybody's root. With --node only these nodes; with --rolling one node after the other, the cluster stays up.",
+        "Power off (-h) or reboot (-r) the cluster: first the nodes, all at once, then the init node, which serves "
+        "the root filesystem. With --node only these nodes; with --rolling one node after the other, the cluster stays up.",
         writes=True,
         short_help=False,  # -h halts
     )
@@ -58,7 +58,7 @@ def _parser() -> Parser:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="go on despite inhibitors, without nodes that are not down in time, and with -h or -r without members that root failover needs",
+        help="continue despite inhibitors, without nodes that are not down in time, and with -h or -r without HA nodes that root failover needs",
     )
     return parser
 
@@ -182,12 +182,12 @@ def _require_boot_devices(cluster: configuration.Cluster, living: Sequence[int],
     root = cluster.root
     switches, runs = failover_settings.awaits_restart(root), failover_settings.is_member(root)
     if switches and not runs and root_disk_boot.is_grub_in_place(root):
-        raise Error(root_disk_boot.STILL_STARTS, hint="ssi-failover update; --force goes on")
+        raise Error(root_disk_boot.STILL_STARTS, hint="ssi-failover update; --force overrides")
     old = [n for n in cluster.nodes if n.number in living and localboot.has_unfinished_update(cluster, n)]
     if old and (switches or (runs and failover_members.awaits_other_settings(root, first))):
         with failover_settings.lock_members(root):  # the update may still run, for a node that has just come up
             if failed := [node.number for node in old if localboot.has_unfinished_update(cluster, node)]:
-                hint = "ssi-ksync; --force goes on"
+                hint = "ssi-ksync; --force overrides"
                 raise Error(f"node {failed[0]}: the last update of its boot device did not finish", hint=hint)
 
 
@@ -239,7 +239,7 @@ def _roll(root: Path, living: Sequence[int], first: int, chosen: Sequence[int], 
     failover_members.require_no_pending_end(root)
     movable = failover_settings.uses_failover(root)
     if movable and own == first and not failover_settings.is_member(root):
-        raise Error("root failover is switched on, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
+        raise Error("root failover is enabled, which needs a restart of the whole cluster", hint="ssi-shutdown -r")
     if movable and failover_members.awaits_other_settings(root, first):
         raise Error(failover_members.PENDING_SETTINGS, hint="ssi-shutdown -r")
     numbers = plan_rolling(living, first, chosen, own, movable=movable)
@@ -297,7 +297,7 @@ def _find_reason_to_wait(root: Path, number: int) -> str:
     if report["witness-votes"] is False:
         return "the witness does not vote"
     if members[number]["serves"]:
-        return "the other copy of the root is not complete" if report["other-copy"] else _SERVES
+        return "the other DRBD replica is not up to date" if report["other-copy"] else _SERVES
     return "it is still the init node" if first == number else ""
 
 
@@ -326,7 +326,7 @@ def _step(
     except Error as problem:
         if not force or own in numbers:
             raise
-        print(f"{problem.message}: going on without it", flush=True)
+        print(f"{problem.message}: continuing without it", flush=True)
         return
     print(f"node {remote_commands.format_ranges(numbers)}: down after {time.monotonic() - started:.0f} s", flush=True)
     if rolling:
@@ -344,7 +344,7 @@ def _wait_for_kernels(cluster: configuration.Cluster, numbers: set[int], end: fl
         message = f"node {remote_commands.format_ranges(late)}: still runs"
         if not force:
             raise Error(message, hint="it is DOWN, but its address answers: look at its console")
-        print(f"{message}: going on without it", flush=True)
+        print(f"{message}: continuing without it", flush=True)
 
 
 def _wait(
@@ -361,5 +361,5 @@ def _wait(
         time.sleep(min(rest, 0.5))
     raise Error(
         f"node {remote_commands.format_ranges(late_numbers)}: not {word} after {seconds:.0f} s",
-        hint=f"states other than {GOINGDOWN}: cluster -v; the rest of the cluster was left as it is; --force goes on",
+        hint=f"states other than {GOINGDOWN}: cluster -v; the rest of the cluster was left as it is; --force overrides",
     )

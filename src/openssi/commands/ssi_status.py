@@ -150,7 +150,7 @@ def _node_lines(root: Path, view: ClusterView) -> list[str]:
         if state == DOWN:
             last = next((transition for transition in reversed(view.history) if transition.node == number), None)
             since = f" since {last.when}: {last.cause}" if last else ""
-            problems.append(f"node {number} is DOWN{since} (switch it on, or remove it: ssi-rmnode {number})")
+            problems.append(f"node {number} is DOWN{since} (power it on, or remove it: ssi-rmnode {number})")
         elif state in LIVING and load is None:
             problems.append(
                 f"node {number} is {state} but sends no load (onnode {number} systemctl status openssi-loads)"
@@ -226,7 +226,7 @@ def _cvip_lines(root: Path, view: ClusterView) -> list[str]:
     if (served := cvip_state.read_cvip_state(root)) is None:
         lines.append(f"the CVIP {cvip} is not served by this node (systemctl status openssi-cvip)")
     elif served.director == number and cvip_address.find_outside_card(cvip, list_links()) is None:
-        lines.append(f"the CVIP {cvip} can't be reached: no card of this node, its director, is in its network")
+        lines.append(f"the CVIP {cvip} can't be reached: no interface of this node, its director, is in its network")
     try:
         port_weights.read_cvip_settings(root)
     except Error as problem:

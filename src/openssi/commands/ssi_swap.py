@@ -25,7 +25,7 @@ def _parser() -> Parser:
     parser.add_argument(
         "device", metavar="DEVICE", help="an empty disk, an empty partition, or one that is swap already"
     )
-    parser.add_argument("--off", action="store_true", help="end the use of the device and remove its line")
+    parser.add_argument("--off", action="store_true", help="stop swapping on the device and remove its line")
     return parser
 
 
@@ -74,7 +74,7 @@ def plan_swap(disk: dict[str, Any]) -> list[str]:
         device, kind = disk["path"], "swap"
     if parts:
         names = ", ".join(part["path"] for part in parts)
-        raise Error(f"{device}: has partitions ({names})", hint="name one of them")
+        raise Error(f"{device}: has partitions ({names})", hint="specify one of them")
     if any(disk.get("mountpoints") or []) and kind != "swap":
         raise Error(f"{device}: mounted on {disk['mountpoints'][0]}: expected a device that nothing uses")
     if kind == "swap":
@@ -83,7 +83,7 @@ def plan_swap(disk: dict[str, Any]) -> list[str]:
         raise Error(f"{device}: holds {kind}: expected an empty device", hint=f"wipefs --all {device} if it may go")
     if disk.get("type") == "disk":
         if disk.get("pttype"):
-            raise Error(f"{device}: has an empty partition table", hint="make a partition with fdisk, and name it")
+            raise Error(f"{device}: has an empty partition table", hint="make a partition with fdisk, and specify it")
         part = f"{device}p1" if device[-1].isdigit() else f"{device}1"
         label = f"printf 'label: gpt\\nstart=1MiB, type=swap\\n' | sfdisk --quiet {device} && udevadm settle"
         return [label, f"mkswap {part}", f"swapon {part}"]
@@ -115,7 +115,7 @@ def _use(root: Path, number: int, device: str) -> int:
     _edit(root, lambda text: fstab.add_swap_line(text, name, number))
     if not any(disk.get("mountpoints") or []):
         _on(number, f"swapon {disk['path']}")
-    print(f"node {number} swaps on {disk['path']} ({name}); /etc/fstab switches it on at each boot")
+    print(f"node {number} swaps on {disk['path']} ({name}); /etc/fstab enables it at each boot")
     return 0
 
 

@@ -69,7 +69,7 @@ class CvipNode:
             try:
                 events = stack.enter_context(listen_events.watch_listens(self._root, f"openssi_cvip_{self._number}"))
             except OSError as problem:
-                self._say(f"{problem.filename}: {problem.strerror}: TCP ports are found by looks at the sockets")
+                self._say(f"{problem.filename}: {problem.strerror}: TCP ports are found by polling the sockets")
                 events = None
             looks = SocketLooks(self._address, events)
             while True:
@@ -218,7 +218,9 @@ class CvipNode:
         card = cvip_address.find_outside_card(self._address, links)
         if card != self._card:
             self._say(
-                f"{self._address}: in the network of {card}" if card else f"{self._address}: no card in its network"
+                f"{self._address}: in the network of {card}"
+                if card
+                else f"{self._address}: no interface in its network"
             )
         self._card = card
         self._connected = any(link.connected for link in links if link.name == card)

@@ -130,7 +130,9 @@ def state_lines(state: CvipState) -> list[str]:
         nodes = ", ".join(f"{node}{_remark(weight, pool)}" for node, weight in pool.items())
         lines.append(f"  {port!s:<10} node {nodes}")
     if not state.pools:
-        return [f"{lines[0]} nothing: no node with a card in its network listens on a balanced port (setport_weight)"]
+        return [
+            f"{lines[0]} nothing: no node with an interface in its network listens on a load-balanced port (setport_weight)"
+        ]
     return lines
 
 

@@ -95,7 +95,7 @@ def format_network_drivers(kernel: Modules, query: str, *, as_json: bool) -> str
     """Return the report on the drivers of ``kernel`` that match ``query``, with their ids if there is one; Error if none matches."""
     matches = find_network_drivers(kernel, query)
     if not matches:
-        raise Error(f"kernel {kernel.version}: no driver for {query or 'any network card'}")
+        raise Error(f"kernel {kernel.version}: no driver for {query or 'any NIC'}")
     if as_json:
         return json.dumps([asdict(driver) for driver in matches], indent=2)
     lines = []

@@ -31,7 +31,7 @@ _PHY_LIBRARY = "libphy"
 # By a module that drivers need: the directory or file with the drivers of the devices behind it, and the reason to include them.
 _BEHIND = {
     _PHY_LIBRARY: ("kernel/drivers/net/phy/", "PHY driver: all are included, as by MODULES=netboot"),
-    "ipmi_msghandler": ("kernel/drivers/char/ipmi/", "interface to the management board"),
+    "ipmi_msghandler": ("kernel/drivers/char/ipmi/", "interface to the BMC"),
     "scsi_mod": ("kernel/drivers/scsi/sd_mod.ko", "disks of a SCSI, SATA or USB controller"),
 }
 _NETWORK = "kernel/drivers/net/"

@@ -124,7 +124,7 @@ def _start(members: SmallMembers) -> int:
     for machine in machines:
         machine.wait(r"WRITTEN \d-50\.", PATIENCE_S)
     server = next(number for number in members.numbers if SERVES in members.lab.machines[number].text)
-    equal, machine = "both copies of the root are equal", members.lab.machines[server]
+    equal, machine = "both DRBD replicas are UpToDate", members.lab.machines[server]
     if len(set(members.disks.values())) > 1 and equal not in machine.text:  # it may have come before the files
         machine.wait(equal, PATIENCE_S)
     return server

@@ -19,15 +19,15 @@ PROMPT = r"^# "  # a message of the kernel may follow it
 _ERROR = r"^(?:[a-z-]+: error|E): .*"  # ours, and apt's
 BOOT_S = 1800  # at most, for anything: a Debian userland under tcg on a machine that does much else
 CLUSTER = "lab"
-# The questions of ssi-create through debconf, and the answers.
+# The questions of ssi-create through debconf, also as earlier releases word them, and the answers.
 _CREATE = (
     (r"first node of a cluster now\?.*\] ?", "yes"),
     (r"Number of this node.*: ?", "1"),
-    (r"Network card of the interconnect.*: ?", machines.CARD),
+    (r"Network (?:interface|card) of the interconnect.*: ?", machines.CARD),
     (r"Network boot protocol.*: ?", "PXE"),
     (r"virtual IP address.*: ?", "{cvip}"),
     (r"Name of the cluster.*: ?", CLUSTER),
-    (r"other nodes reach too\?.*\] ?", "{failover}"),
+    (r"(?:Allow root failover|other nodes reach too)\?.*\] ?", "{failover}"),
     (r"with these answers\?.*\] ?", "yes"),
 )
 
@@ -163,7 +163,7 @@ class Walk:
             (r"Address on the interconnect.*: ", ""),
             (r"\(P\)XE or \(E\)therboot.*: ", protocol),
             (r"Nodename.*: ", name),
-            *([(r"reach the root's disk.*: ", "")] if failover else []),
+            *([(r"(?:access the root|reach the root's) disk.*: ", "")] if failover else []),
             (r"Save.*: ", "y"),
         )
         name = name or f"node{number}"

@@ -177,7 +177,10 @@ def test_without_answers_the_machine_stays_as_it_is_and_the_next_step_is_printed
 
 @pytest.mark.parametrize(
     ("card", "reason"),
-    [("eth9", "card 'eth9': expected one with an address"), pytest.param("", "card ''", marks=pytest.mark.exhaustive)],
+    [
+        ("eth9", "interface 'eth9': expected one with an address"),
+        pytest.param("", "interface ''", marks=pytest.mark.exhaustive),
+    ],
 )
 def test_a_card_that_is_not_there_is_refused_and_no_other_is_taken(
     machine: PackageChroot, card: str, reason: str
@@ -206,7 +209,7 @@ def test_a_person_is_asked_again_after_a_bad_answer(machine: PackageChroot) -> N
     )  # fmt: skip
     output = (out + err).decode(errors="replace")
     assert code == 0, output
-    assert "These answers do not fit" in output
+    assert "Invalid answers" in output
     assert "expected 1 to 125" in output
     assert "7\t10.0.0.1\t" in (machine.tree / "etc/clustertab").read_text()
 

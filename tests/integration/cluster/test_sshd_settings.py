@@ -46,11 +46,11 @@ def _planned(root: Path) -> str:
         ("Port 22", [KEPT_OUT + "hostbasedauthentication is no", KEPT_OUT + "ignorerhosts is yes"]),
         (
             f"{INCLUDE}Port 2222",
-            ["sshd listens on [::]:2222, 0.0.0.0:2222 alone: onnode uses port 22 of each node's address"],
+            ["sshd listens on [::]:2222, 0.0.0.0:2222 only: onnode uses port 22 of each node's address"],
         ),
         (
             f"{INCLUDE}ListenAddress 192.168.1.5",
-            ["sshd listens on 192.168.1.5:22 alone: onnode uses port 22 of each node's address"],
+            ["sshd listens on 192.168.1.5:22 only: onnode uses port 22 of each node's address"],
         ),
         (f"{INCLUDE}AuthenticationMethods publickey", [KEPT_OUT + "authenticationmethods is publickey"]),
         (f"Match User root\nPermitRootLogin no\nMatch All\n{INCLUDE}", [KEPT_OUT + "permitrootlogin is no"]),

@@ -119,7 +119,7 @@ class Members(Tour, InstalledMembers):
         for number in NUMBERS:
             self.lab.machines[number].wait(PROMPT, BOOT_S)
         self.until("cluster -v", r"^1: UP .* init[\s\S]*^2: UP .* node[\s\S]*^3: UP .* node", BOOT_S)
-        assert "root failover is off" in self.ok("ssi-failover")
+        assert re.search("root failover is (disabled|off)", self.ok("ssi-failover"))  # "off" in earlier releases
 
     def lose_server(self) -> int:
         """Cut the power of the node that serves the root, and return its number: another one must serve it with all services."""

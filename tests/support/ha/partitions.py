@@ -12,7 +12,7 @@ from support.ha.member_watch import Watch
 
 ROLES = ("server", "successor", "witness")
 PAIRS = list(itertools.combinations(ROLES, 2))
-TRIED = re.compile("the engine runs|this node boots when it does")
+TRIED = re.compile("the HA stack runs|this node boots when it does")
 MEETING_S = 20  # for an engine that has started to meet those that it reaches
 
 

@@ -50,7 +50,7 @@ load_for_devices() { :; }
 load_listed() { echo "listed modules but $1"; }
 usleep() { waited=$((waited + 1)); }
 start_interfaces() { echo "$interfaces after $((waited / 10)) s"; }
-complain() { echo "$*" | cut -d ' ' -f 1-7; }
+complain() { echo "$*" | cut -d ' ' -f 1-8; }
 find_interfaces
 """
 
@@ -59,7 +59,7 @@ find_interfaces
     ("mac", "expected"),
     [
         ("52:54:00:00:00:02", [" eth1 after 0 s"]),
-        ("52:54:00:00:00:99", ["no network interface has the address 52:54:00:00:00:99", " eth0 eth1 after 30 s"]),
+        ("52:54:00:00:00:99", ["no network interface has the MAC address 52:54:00:00:00:99", " eth0 eth1 after 30 s"]),
     ],
     ids=["there", "replaced"],
 )

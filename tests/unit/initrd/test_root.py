@@ -71,5 +71,5 @@ def test_a_member_of_root_failover_names_the_members_that_it_waits_for_and_the_o
     stand_ins = 'hostname() { :; }\nload() { :; }\nsay() { :; }\nmount() { false; }\ntry_again() { echo "$*"; exit; }'
     script = f"{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2\nmount_shared_root"
     (line,) = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
-    assert ("majority of node 1 2 5 " in line and "ssi.alone" in line) == member
+    assert ("quorum among nodes 1 2 5 " in line and "ssi.alone" in line) == member
     assert ("is the init node up" in line) != member

@@ -22,7 +22,7 @@ REPORT = """<current_dc present="true" with_quorum="true"/>
 @pytest.mark.parametrize(
     ("ban", "banned", "maintenance", "reason"),
     [
-        ("mirror", 2, "false", "has an old copy"),
+        ("mirror", 2, "false", "has an Outdated replica"),
         ("cli-ban-root-on-node2", 2, "false", "is banned"),
         ("by-cibadmin", 2, "false", "is banned"),
         ("by-cibadmin", 1, "true", "is banned"),
@@ -34,5 +34,5 @@ def test_the_reason_is_named(tmp_path: Path, ban: str, banned: int, maintenance:
     (tmp_path / "failover.members").write_text("1 10.0.0.1 1\n2 10.0.0.2 1\n3 10.0.0.3 0\n")
     script = (HA_RUNTIME / "lib/failover/explain-wait").read_text().replace("/etc/", "./")
     printed = run.output(["sh", "-c", f"crm_mon() {{ cat report; }}\n{script}"], cwd=tmp_path).decode()
-    line = f"no node can serve the root: node 1 is down, node 2 {reason} (see README.hardmounts)\n"
+    line = f"no node can serve the root: node 1 is down, node 2 {reason} (see ha-recovery in the manual)\n"
     assert printed == (line if reason else "")

@@ -58,7 +58,7 @@ def test_the_watchdog_of_a_management_board_has_no_entry_in_the_class_of_watchdo
 def test_a_node_without_a_watchdog_that_we_can_load_is_told_how_to_get_one(path: str, tmp_path: Path) -> None:
     (tmp_path / "sys" / path).mkdir(parents=True)
     status, _, error = run.run_status([PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH})
-    assert status == 1 and b"name it in /etc/modules" in error
+    assert status == 1 and b"list it in /etc/modules" in error
 
 
 SAS = "pci0/mpt3sas/host0/block/sda"

@@ -40,7 +40,7 @@ class DeviceUpdates:
         if self.failed:
             raise Error(
                 f"node {remote_commands.format_ranges(self.failed)}: the boot device is not up to date",
-                hint="all else is done; mend it and run ssi-ksync before that node restarts",
+                hint="everything else is done; fix it and run ssi-ksync before that node restarts",
             )
 
 

@@ -13,7 +13,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi.netboot.kernel_images import kernel_version_key
 
-STILL_STARTS = "root failover is on, but the root's disk can still start a machine: two that mount it destroy it"
+STILL_STARTS = "root failover is enabled, but the root disk is still bootable: two machines that mount it corrupt it"
 _GRUB, _GRUB_ASIDE = Path("boot/grub"), Path("boot/grub-without-failover")
 
 
@@ -28,7 +28,7 @@ def require_own_network(cluster: Cluster) -> None:
     if not has_own_network(cluster.root, cluster.init_node.number):
         first = next((number for number in cluster.root_capable if has_own_network(cluster.root, number)), "N")
         raise Error(
-            f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot start it from the root's disk",
+            f"node {cluster.init_node.number}: serves the root, but its /etc/network/interfaces cannot boot it from the root disk",
             hint=f"ssi-failover move {first} first",
         )
 

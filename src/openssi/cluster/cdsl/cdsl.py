@@ -128,7 +128,7 @@ def plan_global_copy(root: Path, path: Path, number: int, *, force: bool = False
     copies = _copies(root, path)
     source_copy = copies.get(number)
     if source_copy is None or not os.path.lexists(source_copy):
-        raise Error(f"{path}: node {number} has no copy", hint="name another node: --node NODE")
+        raise Error(f"{path}: node {number} has no copy", hint="specify another node: --node NODE")
     differing = [str(other) for other, copy in copies.items() if not same_content(source_copy, copy)]
     if differing and not force:
         raise Error(

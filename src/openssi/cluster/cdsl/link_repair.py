@@ -170,7 +170,7 @@ def _restore_link(root: Path, place: Path, say: Callable[[str], None]) -> None:
         place.symlink_to(cdsl.cdsl_target(path))
     except (FileExistsError, FileNotFoundError, NotADirectoryError):
         return  # another node was faster, or the directory is gone, too
-    say(f"{path}: put the link back, which was removed; mkglobalfile ends that each node has its own")
+    say(f"{path}: put the link back, which was removed; use mkglobalfile to share it again")
 
 
 def _own_copy(root: Path, place: Path) -> Path:

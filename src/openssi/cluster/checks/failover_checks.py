@@ -22,7 +22,7 @@ def list_failover_problems(cluster: Cluster, *, thorough: bool) -> Iterator[tupl
     if settings:
         yield from failover_settings.list_missing_devices(cluster, settings)
     if thorough and settings and not deferred and not enable.is_layer_current(cluster, settings):
-        yield "the members' boot image has older programs than this system", "ssi-failover update"
+        yield "the HA nodes' boot image has older programs than this system", "ssi-failover update"
     if settings and root_disk_boot.is_grub_in_place(cluster.root):
         yield root_disk_boot.STILL_STARTS, "ssi-failover update"
     if failover_settings.awaits_restart(cluster.root):

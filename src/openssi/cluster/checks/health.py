@@ -109,22 +109,22 @@ def _check_addresses(cluster: Cluster) -> Iterator[Problem]:
         yield Problem("addresses", text, "give that machine another address", critical=True)
     for address, mac in link_probes.find_dhcp_servers(card.name, card.mac).items():
         text = f"{address} ({mac}) leases addresses on {card.name}, too: machines that boot may follow it"
-        yield Problem("dhcp", text, "switch that server off, or separate the networks", critical=True)
+        yield Problem("dhcp", text, "disable that DHCP server, or separate the networks", critical=True)
 
 
 def address_problems(cluster: Cluster, addresses: Sequence[CardAddress]) -> Iterator[Problem]:
     """Yield a problem for each address of the init node that is not in ``addresses``, or on a card with another name."""
     names = {str(address.ip): card for card, address in addresses}
     if not service_address.has_service_address(cluster, addresses):
-        text = f"the service address {cluster.service_address} is not on the interconnect's card"
+        text = f"the service address {cluster.service_address} is not on the interconnect interface"
         yield Problem("addresses", text, "systemctl restart openssi-service-address", critical=True)
     if cluster.init_node.ip not in names:
         yield Problem(
-            "addresses", f"{cluster.init_node.ip} is on no card of the init node", "ip address", critical=True
+            "addresses", f"{cluster.init_node.ip} is on no interface of the init node", "ip address", critical=True
         )
     name, expected = names.get(cluster.init_node.ip), cluster.settings.interface
     if name and name != expected:
-        yield Problem("addresses", f"the interconnect's card is {name}, not {expected}", _REFRESH)
+        yield Problem("addresses", f"the interconnect interface is {name}, not {expected}", _REFRESH)
 
 
 def _check_units(cluster: Cluster) -> Iterator[Problem]:
@@ -156,13 +156,13 @@ def _check_files(cluster: Cluster) -> Iterator[Problem]:
     changes = derived_files.derived_changes(cluster)
     stale = [change.title for change in changes if dry_runs.changes_difference(cluster.root, [change])]
     if stale:
-        yield Problem("files", f"not as /{configuration.TABLE} has it: {', '.join(stale)}", _REFRESH)
+        yield Problem("files", f"out of sync with /{configuration.TABLE}: {', '.join(stale)}", _REFRESH)
     yield from boot_tree_problems(cluster)
     enter = [failover_settings.IN_LAYER] if failover_settings.is_member(cluster.root) else []
     yield from export_problems(cluster, run.output([*enter, "cat", _EXPORTS], timeout=_TIMEOUT_S).decode())
     leases = dhcp.read_leases(cluster.root / dhcp.LEASES)
     for lease in dhcp.find_stale_leases(leases, cluster.nodes, derived_files.boot_network(cluster)):
-        yield Problem("dhcp", f"{lease.ip} is leased to {lease.mac}, against the table", _REFRESH)
+        yield Problem("dhcp", f"{lease.ip} is leased to {lease.mac}, contrary to the node table", _REFRESH)
 
 
 def boot_tree_problems(cluster: Cluster) -> Iterator[Problem]:
@@ -182,7 +182,7 @@ def link_problems(cluster: Cluster) -> Iterator[Problem]:
         if place.parent.is_dir() and not place.is_symlink():
             path = f"/{place.relative_to(cluster.root)}"
             remedy = f"mklocalfile {path}" if place.exists() else f"ln -s {cdsl.cdsl_target(Path(path))} {path}"
-            yield Problem("links", f"{path} does not lead each node to its own", remedy, critical=True)
+            yield Problem("links", f"{path} does not resolve to each node's own copy", remedy, critical=True)
 
 
 def resolver_problems(root: Path) -> Iterator[Problem]:
@@ -244,7 +244,7 @@ def parse_listeners(listing: str, card: str, addresses: Sequence[str]) -> Iterat
 def port_problem(port: str, program: str, address: str) -> Problem:
     """Return the warning that ``program`` has a port of the cluster's servers."""
     text = f"{program} has {port}, which the cluster's servers need on {address}"
-    return Problem("ports", text, f"let {program} listen on its own addresses alone")
+    return Problem("ports", text, f"let {program} listen only on its own addresses")
 
 
 def _check_mounts(cluster: Cluster) -> Iterator[Problem]:
@@ -259,7 +259,7 @@ def mount_problems(mountinfo: str, table: str) -> Iterator[Problem]:
         if kind not in _ON_DISK or point == "/" or "/cluster/node" in root:
             continue
         if any(f"{path}/".startswith(f"{point}/") for path in ON_ROOT):
-            text = f"{point} is a separate filesystem ({kind}); every node needs it on the root's"
+            text = f"{point} is a separate filesystem ({kind}); every node needs it on the root filesystem"
             yield Problem("mounts", text, "move it there, or install with another layout", critical=True)
         elif point not in table_points and not point.startswith(_OWN):
             text = f"{point} ({kind}) is not in /etc/fstab: other nodes do not see it"
@@ -346,7 +346,7 @@ def ssh_problems(settings: str, client: str, nodes: Sequence[str] = ()) -> Itera
         values.setdefault(name, []).append(value)
     listening = values.get("listenaddress", [])
     if "0.0.0.0:22" not in listening and not (nodes and {f"{node}:22" for node in nodes} <= set(listening)):
-        text = f"sshd listens on {', '.join(listening)} alone: onnode uses port 22 of each node's address"
+        text = f"sshd listens on {', '.join(listening)} only: onnode uses port 22 of each node's address"
         yield Problem("ssh", text, "set Port 22 and no ListenAddress in /etc/ssh/sshd_config", critical=True)
     if "allowusers" in values and not _names_root(values["allowusers"], client):
         yield Problem(

@@ -91,7 +91,7 @@ def require_free_addresses(cluster: Cluster, nodes: Iterable[Node]) -> None:
         return
     for address, mac in link_probes.find_owners(card.name, card.mac, macs.keys()).items():
         if mac not in macs[address].split(","):
-            raise Error(f"address {address}: {mac} has it", hint="choose another: --ip, or switch that machine off")
+            raise Error(f"address {address}: {mac} has it", hint="choose another: --ip, or power that machine off")
 
 
 def require_no_obstacle(problems: Iterable[Problem]) -> list[str]:
@@ -112,7 +112,7 @@ def _network_problems(answers: CheckedAnswers) -> Iterator[Problem]:
         yield Problem("addresses", text, "choose another: --service-address, --cvip", critical=True)
     for address, mac in link_probes.find_dhcp_servers(nic.name, nic.mac).items():
         text = f"{address} ({mac}) leases addresses on {nic.name}: nodes that boot may follow it"
-        yield Problem("dhcp", text, "switch that server off, or take a network of its own")
+        yield Problem("dhcp", text, "disable that DHCP server, or use a dedicated network")
 
 
 def port_problems(listing: str, nic: Interface) -> Iterator[Problem]:
@@ -130,9 +130,7 @@ def export_warnings(root: Path) -> Iterator[Problem]:
         lines = files.read_text_or_empty(path).replace("\\\n", " ").splitlines()
         for words in (line.partition("#")[0].split() for line in lines):
             if words:
-                text = (
-                    f"{words[0]} in /{path.relative_to(root)}: the NFS server will answer nodes alone, by NFS version 4"
-                )
+                text = f"{words[0]} in /{path.relative_to(root)}: the NFS server will serve only nodes, and only NFS version 4"
                 yield Problem("exports", text, "move the line to /cluster/etc/exports: see README.nfs-server")
 
 
@@ -141,7 +139,7 @@ def remote_mount_warnings(table: str) -> Iterator[Problem]:
     for entry in fstab.parse_fstab(table):
         if entry.remote and entry.nodes is None and "noauto" not in entry.options:
             text = (
-                f"{entry.point} ({entry.device}) will be mounted on this node alone: the others see an empty directory"
+                f"{entry.point} ({entry.device}) will be mounted on this node only: the others see an empty directory"
             )
             yield Problem(
                 "mounts", text, f"if they reach that server, add {fstab.OPTION}* to its options in /etc/fstab"

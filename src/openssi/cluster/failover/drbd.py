@@ -27,8 +27,8 @@ _PROGRAM = "/usr/lib/openssi/mirror-disks"
 _MIRROR = (IN_LAYER, "/lib/failover/mirror")
 _REFUSED = "cs:StandAlone"  # in /proc/drbd; the HA layer never disconnects a copy, so DRBD has refused the other one
 _SPLIT_BRAIN = (
-    "split brain (StandAlone): it has writes that the served copy lacks; "
-    "they are lost when ssi-failover discard NODE fills it again: save them first, as README.drbd says"
+    "split brain (StandAlone): it has writes that the Primary lacks; "
+    "they are lost when ssi-failover discard NODE resyncs it: save them first (see ha-recovery in the manual)"
 )
 _TIMEOUT_S = 10  # for a node that may still be starting
 
@@ -53,26 +53,26 @@ def find_copies(cluster: Cluster, settings: FailoverSettings, texts: Sequence[st
     """
     running, first = is_member(cluster.root), cluster.init_node.number
     if running and not settings.copies:
-        raise Error("--copy: the root is on a shared disk", hint=OFF_HINT)
+        raise Error("--copy: the root filesystem is on shared storage", hint=OFF_HINT)
     if settings.reserve_disk:
         raise Error(
-            f"--copy: {SETTINGS} has reserve-disk = true, which is for a disk that both nodes reach",
+            f"--copy: {SETTINGS} has reserve-disk = true, which requires shared storage",
             hint="set it to false",
         )
     copies, volumes = list(settings.copies), _parse_volumes(cluster, texts)
     # Its metadata would not tell that it has been written to without DRBD.
     if not running and (unnamed := settings.volumes.keys() - {volume.filesystem for volume in volumes}):
-        raise Error(f"--copy: expected them for {min(unnamed) or '/'}, too: all copies are filled again")
+        raise Error(f"--copy: expected them for {min(unnamed) or '/'}, too: all replicas are resynced")
     for volume in volumes:
         if running and volume.filesystem not in settings.volumes:
-            raise Error(f"--copy: {volume.point} cannot get its first copies while the engine runs", hint=OFF_HINT)
+            raise Error(f"--copy: {volume.point} cannot get its first replicas while the HA stack runs", hint=OFF_HINT)
         if len(volume.places) != 2 - running:
             raise Error(f"--copy: expected {2 - running} of them for {volume.point}: DRBD mirrors between two nodes")
         if not running and first not in volume.places:
             raise Error(f"--copy: expected one for node {first}, which has {volume.point}")
         if not running and volume.mounted_by not in ("", str(first)):
             raise Error(
-                f"/etc/fstab: {volume.point}: expected node {first} first: after off, its copy is the one to mount"
+                f"/etc/fstab: {volume.point}: expected node {first} first: its replica is mounted when failover is disabled"
             )
         copies = [copy for copy in copies if copy.filesystem != volume.filesystem or (running and copy.node == first)]
         copies += _run_mirror_disks(cluster, settings, volume)
@@ -95,8 +95,8 @@ def _require_gone(former: Sequence[Copy]) -> None:
     for copy in former:
         if device := _ask(copy.node, ["sh", "-c", '[ ! -e "$1" ] || readlink -f "$1"', "sh", _list_paths(copy)[0]]):
             raise Error(
-                f"--copy: node {copy.node} still has {device[-1]}, the partition of its former copy",
-                hint="delete it first: see README.drbd, When a disk is replaced",
+                f"--copy: node {copy.node} still has {device[-1]}, the partition of its former replica",
+                hint="delete it first: see ha-recovery in the manual",
             )
 
 
@@ -121,7 +121,7 @@ def _parse_volumes(cluster: Cluster, texts: Sequence[str]) -> list[_Volume]:
         if point not in volumes:
             raise Error(f"--copy {text}: expected a line for {point} with UUID= and chard in /etc/fstab")
         if number in volumes[point].places or (is_member(cluster.root) and number == cluster.init_node.number):
-            raise Error(f"--copy {text}: node {number} has a copy already", hint=OFF_HINT)
+            raise Error(f"--copy {text}: node {number} already has a replica", hint=OFF_HINT)
         volumes[point].places[number] = partitions
     return [volume for volume in volumes.values() if volume.places]
 
@@ -133,12 +133,14 @@ def _parse_place(cluster: Cluster, text: str) -> tuple[str, int, list[str]]:
         raise Error(f"--copy {text}: expected NODE:DISK[:METADATA]", hint="--copy 2:/dev/sda3")
     # Internal ones would hide its UUID from a node that starts without root failover.
     if point != "/" and len(partitions) == 1:
-        raise Error(f"--copy {text}: expected {point}=NODE:DISK:METADATA: only the root can have internal metadata")
+        raise Error(
+            f"--copy {text}: expected {point}=NODE:DISK:METADATA: only the root filesystem can have internal metadata"
+        )
     number = cluster.find(name).number
     # Also for a new disk: without root failover the first node starts from it.
     if len(partitions) == 1 and has_own_network(cluster.root, number) and not drbd_metadata.is_converted(cluster.root):
         raise Error(
-            f"--copy {text}: the root is not converted for internal metadata",
+            f"--copy {text}: the root filesystem is not converted for internal metadata",
             hint="ssi-failover convert, or --copy NODE:DISK:METADATA",
         )
     return point, number, partitions
@@ -176,18 +178,20 @@ def describe_discard(settings: FailoverSettings, number: int) -> str:
     Error unless node ``number`` has copies that are neither mounted nor connected, and sees the other node serve the root.
     """
     if not settings.partitions_of(number):
-        raise Error(f"node {number}: has no copy of the root", hint="see README.drbd")
+        raise Error(f"node {number}: has no DRBD replica", hint="see ha-recovery in the manual")
     in_use = " ".join(_ask(number, [IN_LAYER, "cat", "/etc/failover.mirror"])).split()
     if not set(settings.partitions_of(number)).issubset(in_use):
-        raise Error(f"node {number}: has not restarted since it got other partitions", hint="see README.drbd")
+        raise Error(
+            f"node {number}: has not restarted since it got other partitions", hint="see ha-recovery in the manual"
+        )
     devices = [line for line in _ask_mirror(number, "check-discard") if line.startswith("/dev/")]
     if not devices:
         raise Error(
-            f"node {number}: its HA layer is too old for this", hint="ssi-failover update, and restart that node"
+            f"node {number}: its HA runtime is too old for this", hint="ssi-failover update, and restart that node"
         )
-    content = "the root" if len(devices) == 1 else "the root and each further filesystem with a copy"
+    content = "the root" if len(devices) == 1 else "the root and every other replicated filesystem"
     return (
-        f"node {number} loses all that was written to {', '.join(devices)} ({content}) since the copies parted, "
+        f"node {number} loses all that was written to {', '.join(devices)} ({content}) since the replicas diverged, "
         "even what fsync has confirmed"
     )
 

@@ -34,17 +34,17 @@ def convert_root(root: Path, say: Say, *, dry: bool) -> None:
     device, free_bytes = _find_partition()
     entries = fstab.parse_fstab(files.read_text_or_empty(root / "etc/fstab"))
     if any(entry.point == "/" and _GROWS in entry.options for entry in entries):
-        raise Error(f"/etc/fstab: /: {_GROWS} would take the room back at each boot", hint="remove that option")
+        raise Error(f"/etc/fstab: /: {_GROWS} would take the space back at each boot", hint="remove that option")
     room = _read_number("blockdev", "--getsize64", device) - _read_number(ROOM, "bytes", device)
     if free_bytes < room + _SPARE_BYTES:
         raise Error(
             f"/: {free_bytes // _MIB} MiB are free: expected {(room + _SPARE_BYTES) // _MIB + 1}",
-            hint="remove files, or give the metadata a partition of their own: see README.drbd",
+            hint="remove files, or give the metadata its own partition: see README.drbd",
         )
     say(
         f"{'! ' if dry else ''}{device}: its last {room // 1024} KiB are kept for DRBD's metadata from the next boot on"
     )
-    say("have a backup: a power cut while the filesystem shrinks can damage it")
+    say("back up first: a power cut while the filesystem shrinks can damage it")
     if dry:
         return
     files.write_file(root / CONVERTED, "# By ssi-failover convert; unconvert removes it.\nexport OPENSSI_CONVERTED=y\n")
@@ -53,7 +53,7 @@ def convert_root(root: Path, say: Say, *, dry: bool) -> None:
     except BaseException:
         (root / CONVERTED).unlink()
         raise
-    say(f"reboot this node; then name {device} in ssi-failover on --copy NODE:DISK")
+    say(f"reboot this node; then specify {device} in ssi-failover on --copy NODE:DISK")
 
 
 def unconvert_root(root: Path, say: Say, *, dry: bool) -> None:
@@ -65,7 +65,7 @@ def unconvert_root(root: Path, say: Say, *, dry: bool) -> None:
         (root / CONVERTED).unlink(missing_ok=True)
         _update_initramfs(say)
         run.run(["resize2fs", device])
-    say(f"{'! ' if dry else ''}{device}: the root's filesystem fills it")
+    say(f"{'! ' if dry else ''}{device}: the root filesystem fills it")
 
 
 def wipe_metadata(cluster: Cluster) -> None:

@@ -69,7 +69,7 @@ def find_root_device() -> str:
     root = query_root_mount("SOURCE,FSTYPE,UUID")
     if root["fstype"] != "ext4" or root["source"].startswith("/dev/mapper/") or not root["uuid"]:
         raise Error(
-            f"/: {root['fstype']} on {root['source']}: expected ext4 on a partition of a disk that two nodes reach",
+            f"/: {root['fstype']} on {root['source']}: expected ext4 on a partition of shared storage",
             hint="see README.hardmounts",
         )
     return f"UUID={root['uuid']}"
@@ -82,8 +82,8 @@ def require_shared_boot(root: Path) -> None:
     # While one is still mounted, GRUB is installed there.
     if not all(moves) or (not moves and (root / "boot").is_mount()):
         raise Error(
-            "/boot: a separate filesystem; expected it on the root, where each member finds its kernels",
-            hint="see README.hardmounts, What you need",
+            "/boot: a separate filesystem; expected it on the root filesystem, where each HA node finds its kernels",
+            hint="see README.hardmounts, Requirements",
         )
 
 
@@ -93,11 +93,11 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
     lost = []
     for entry in fstab.parse_fstab(text):
         if (entry.moves or entry.point == "/") and (quotas := list(filter(_QUOTA.match, entry.options))):
-            yield f"/etc/fstab: {entry.point}: {quotas[0]}: nobody runs quotaon with root failover (see README.hardmounts, Limits)"
+            yield f"/etc/fstab: {entry.point}: {quotas[0]}: nothing runs quotaon with root failover (see limitations in the manual)"
         if entry.moves:
             lost.append(entry.point)
             if limits := [option for option in entry.options if option in ("nosuid", "nodev", "noexec")]:
-                yield f"/etc/fstab: {entry.point}: {','.join(limits)}: without effect, since each node reaches it through the root's NFS"
+                yield f"/etc/fstab: {entry.point}: {','.join(limits)}: no effect, since nodes reach it through the root NFS mount"
         elif entry.point not in ("/", "/tmp") and entry.nodes is None:  # noqa: S108 - each node has one
             lost.append(entry.point)
             yield f"/etc/fstab: {entry.point}: mounted on no node with root failover: move it onto the root, or give it x-ssi.node="
@@ -130,7 +130,7 @@ def list_lost_services(root: Path) -> Iterator[str]:
         yield f"{name}: runs on no node with root failover (see README.hardmounts, Firewall and services)"
     # ssi-create masks it unless NFS version 3 is in use.
     if services.is_enabled(root, "rpcbind.socket") and not (root / "etc/systemd/system/rpcbind.socket").is_symlink():
-        yield "rpcbind: starts on no member of root failover (see README.hardmounts, Firewall and services)"
+        yield "rpcbind: does not start on HA nodes (see limitations in the manual)"
 
 
 def _list_lost_generators(root: Path) -> Iterator[str]:
@@ -150,7 +150,7 @@ def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]
     if "softdog" in drivers:
         warn(
             f"node {number}: its watchdog is softdog, which does not reset a kernel that hangs: "
-            "two nodes may then write to the root (see README.hardmounts)"
+            "two nodes may then write to the root disk (see ha-fencing in the manual)"
         )
     return drivers
 
@@ -165,8 +165,8 @@ def list_drivers(
     if len({names[0] for names in watchdogs.values() if names} - {"softdog"}) > 1:
         kinds = ", ".join(f"node {number} {names[0]}" for number, names in watchdogs.items())
         warn(
-            f"the watchdogs differ ({kinds}): a member that has two of them may use the other one at boot "
-            "(see README.hardmounts, The watchdog)"
+            f"the watchdogs differ ({kinds}): an HA node that has two of them may use the other one at boot "
+            "(see ha-fencing in the manual)"
         )
     drivers = {name for names in watchdogs.values() for name in names}
     for node in members:
@@ -191,7 +191,7 @@ def require_shared_disk(members: Sequence[Node], filesystem: str) -> None:
     for numbers in reporters.values():
         if len(numbers) > 1:
             raise Error(
-                f"node {', '.join(map(str, sorted(numbers.values())))}: {filesystem} is on another disk of each: one is an old copy",
+                f"node {', '.join(map(str, sorted(numbers.values())))}: {filesystem} is on a different disk on each: one is a stale copy",
                 hint="see README.drbd: --copy, or wipefs on the partition with the copy",
             )
 
@@ -203,7 +203,7 @@ def require_reservations(members: Sequence[Node], settings: FailoverSettings) ->
             remote_commands.ask_node(
                 node.number,
                 [RESERVER, "try", settings.device],
-                hint="apt install sg3-utils; a disk without persistent reservations needs another fence",
+                hint="apt install sg3-utils; a disk without persistent reservations needs another fencing method",
             )
 
 

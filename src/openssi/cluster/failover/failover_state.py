@@ -56,25 +56,25 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState, *, timeout: f
     After them, Error if the root's server does not report its filesystems within ``timeout`` seconds.
     """
     if state.in_maintenance:
-        yield "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
+        yield "Pacemaker is in maintenance mode and will not fail over: repeat ssi-shutdown if that was interrupted"
     for number in (member.number for member in state.members if not member.online):
-        yield f"the engine does not run on node {number}"
+        yield f"the HA stack is not running on node {number}"
     for number in (member.number for member in state.members):
         if pacemaker.awaits_administrator(cluster.root, number):
-            yield f"the engine waits for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
+            yield f"Pacemaker is waiting for node {number}, or for: ssi-failover takeover --i-have-switched-it-off {number}"
         elif f"node{number}" in state.pending_fences:
-            yield f"the engine is fencing node {number}: if that is back already, it restarts once more"
+            yield f"Pacemaker is fencing node {number}: if it is already back, it will restart again"
     if state.server not in (None, cluster.init_node.number):
         yield f"node {state.server} serves the root, but is not the init node yet: if that lasts, is its /run full?"
     yield from state.failed_fences
     if state.other_copy:
-        yield f"the other copy of the root cannot be served: {state.other_copy}"
+        yield f"the other DRBD replica cannot become Primary: {state.other_copy}"
     if not pacemaker.list_successors(state.members, cluster.root_capable):
         yield "no other node can take the root now"
     if state.witness_votes is False:
         missed = state.votes.nodes - state.votes.witnessed
         yield "the witness does not vote" + (f" for node {min(missed)}" if state.votes.witnessed else "")
     if state.votes.total <= state.votes.quorum:
-        yield f"{state.votes.total} of {state.votes.expected} vote: the next failure stops the cluster"
+        yield f"{state.votes.total} of {state.votes.expected} votes: the next failure loses quorum and stops the cluster"
     if state.server:
         yield from moved_filesystems.list_filesystem_problems(cluster, state.server, timeout)

@@ -21,7 +21,7 @@ from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.prompt import Say
 
-STILL_HAS_ENGINE = "its boot device still has the engine and its key: erase it before that machine starts"
+STILL_HAS_ENGINE = "its boot device still has the HA runtime and its key: erase it before that machine starts"
 
 
 @dataclass(frozen=True)
@@ -43,9 +43,7 @@ class FailoverUpdate:
     def line(self) -> str:
         """The line for --dry-run."""
         names, when = _join(node.number for node in self.members), " by ssi-shutdown -r" if self.restart_reason else ""
-        return (
-            f"! node {names}: boot image with the HA layer and {' '.join(self.drivers)}, onto their boot devices{when}"
-        )
+        return f"! node {names}: boot image with the HA runtime and {' '.join(self.drivers)}, onto their boot devices{when}"
 
 
 def plan_failover_update(
@@ -63,20 +61,20 @@ def plan_failover_update(
     # Settings that were saved before off: external metadata do not tell what was written since without DRBD.
     if settings.copies and not (new_copies or running or (cluster.root / failover_settings.LAYER).exists()):
         raise Error(
-            f"/{failover_settings.SETTINGS}: key 'copies': root failover was off, so the other copy is old",
-            hint="wipe it, and name each again: ssi-failover on --copy",
+            f"/{failover_settings.SETTINGS}: key 'copies': root failover was disabled, so the other replica is outdated",
+            hint="wipe it, and specify both again: ssi-failover on --copy",
         )
     # No later engine could end the reservation, or give a key to a member that has lost its own.
     if running and running.reserved and not settings.reserve_disk:
         raise Error(
-            f"/{failover_settings.SETTINGS}: key 'reserve-disk': expected true while the engine has the disk reserved",
+            f"/{failover_settings.SETTINGS}: key 'reserve-disk': expected true while the HA stack has the disk reserved",
             hint=failover_settings.OFF_HINT,
         )
     reason = (
         engine_members.find_restart_reason(running, _target_view(_engine_texts(cluster, settings))) if running else ""
     )
     if reason and not (cluster.root / failover_settings.LAYER).exists():
-        raise Error(f"root failover was switched off, and {reason}", hint="ssi-shutdown -r first")
+        raise Error(f"root failover was disabled, and {reason}", hint="ssi-shutdown -r first")
     numbers = [node.number for node in members]
     # Until the restart, the old members and the new ones could each have a majority.
     if running and reason and (leaving := running.online.difference(numbers)):
@@ -93,7 +91,7 @@ def plan_failover_update(
     boards = bmc.read_boards(cluster.root)
     bmc.check_boards(numbers, [board for board in boards if board.node in numbers])
     for node in failover_settings.list_fenced_by_hand(cluster, settings):
-        warn(f"node {node.number}: {failover_settings.BY_HAND} (see README.hardmounts)")
+        warn(f"node {node.number}: {failover_settings.BY_HAND} (see ha-fencing in the manual)")
     return FailoverUpdate(cluster, settings, members, drivers, moved, running, reason)
 
 
@@ -110,7 +108,7 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
         return None
     if before < after and (waiting := [node.number for node in nodes if node.initnode and not node.bootdev]):
         warn(
-            f"node {_join(waiting)}: new members wait for its boot device, or for its --no-failover and ssi-failover update"
+            f"node {_join(waiting)}: new HA nodes wait for its boot device, or for its --no-failover and ssi-failover update"
         )
         return None
     can_start = any(node.initnode and root_disk_boot.has_own_network(cluster.root, node.number) for node in nodes)
@@ -165,7 +163,7 @@ def apply_failover_update(update: FailoverUpdate, say: Say, warn: Say) -> None:
             derived_files.refresh_derived_files(configuration.load_cluster(cluster.root))
         _mount_moved(cluster, warn)
         _dismiss_former_members(update, None, say, warn)
-        say(f"node {names} keep their settings, boards and copies ({update.restart_reason}) until ssi-shutdown -r")
+        say(f"node {names} keep their settings, BMCs and replicas ({update.restart_reason}) until ssi-shutdown -r")
         return
     _write_boot_devices(update, say, warn)
     if update.running:
@@ -193,7 +191,7 @@ def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool, force: 
             if force:
                 warn(f"new settings of root failover: {problem}")
                 return
-            hint = "--force restarts without them; for a lost member see README.hardmounts, Limits"
+            hint = "--force restarts without them; for a lost HA node see ha-changes in the manual"
             raise Error(f"new settings of root failover: {problem}", hint=hint) from None
         say(update.line if dry else "root failover gets its new settings")
         if dry:
@@ -201,7 +199,7 @@ def apply_deferred_update(root: Path, say: Say, warn: Say, *, dry: bool, force: 
         try:
             _write_boot_devices(update, say, warn)
         except Error as problem:
-            hint = "the boot devices may differ now: mend it, and repeat the command before a member restarts"
+            hint = "the boot devices may differ now: fix it, and repeat the command before an HA node restarts"
             raise Error(f"new settings of root failover: {problem}", hint=hint) from None
 
 
@@ -220,7 +218,7 @@ def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
     enable.make_images(root)
     # All are tried: one that is left out would boot with other settings, and nothing would name it.
     if failed := [node.number for node in update.members if not localboot.refresh_boot_device(cluster, node, say)]:
-        raise Error(f"node {_join(failed)}: the boot device is not up to date", hint="mend it, and repeat the command")
+        raise Error(f"node {_join(failed)}: the boot device is not up to date", hint="fix it, and repeat the command")
     _dismiss_former_members(update, written, say, warn)
     root_disk_boot.put_grub_aside(root)
     sync_members_images(root, warn)
@@ -256,7 +254,7 @@ def _reconfigure_engine(cluster: Cluster, settings: FailoverSettings) -> list[in
         running = engine_members.query_engine_view(server)
         reason = engine_members.find_restart_reason(running, target) if running else f"it has ended on node {server}"
         if running is None or reason:
-            raise Error(f"the engine keeps its members: {reason}", hint="ssi-failover; then repeat the command")
+            raise Error(f"the list of HA nodes is unchanged: {reason}", hint="ssi-failover; then repeat the command")
         archive = engine_members.pack_change(texts, enable.pack_secrets(root))
         files.write_file(root / engine_members.CHANGE, archive, mode=0o600)
         try:

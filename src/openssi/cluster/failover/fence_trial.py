@@ -21,7 +21,7 @@ _LOST_S = 150.0  # corosync takes a node for lost after 2.2 tokens, of up to 60 
 _BOOT_S = 1200.0
 _FENCE_S = 300
 _TIMED_OUT = 124  # timeout(1)
-_BOARD_HINT = f"/{bmc.BOARDS}: may its user switch the power, and is it the board of this node?"
+_BOARD_HINT = f"/{bmc.BOARDS}: may its user control power, and is it this node's BMC?"
 _WATCHDOG_S = failover_settings.FailoverSettings.watchdog_s
 # The watchdog gets as long as the engine would wait for it. Then V asks it to stop, or it might reset the node later.
 # ipmi_watchdog starts at the first write only.
@@ -38,9 +38,9 @@ def try_fence(
 ) -> None:
     """Reset node ``number``; Error if it has no fence, or does not start anew. The fence of the init node is only checked."""
     has_board = _check_fences(cluster, number, say, warn)
-    fence = "management board" if has_board else "watchdog"
+    fence = "BMC" if has_board else "watchdog"
     if number == cluster.init_node.number:
-        say(f"node {number}: serves the root, so it is not reset: test it when root failover is on, after a move")
+        say(f"node {number}: serves the root, so it is not reset: test it when root failover is enabled, after a move")
         return
     boot = _require_spare_node(cluster, number)
     if dry:
@@ -78,15 +78,15 @@ def try_reservations(cluster: Cluster, number: int, *, dry: bool = False) -> str
     _require_no_engine(cluster)
     device = "UUID=" + remote_commands.ask_node(server, ["findmnt", "--noheadings", "--output", "UUID", "/"])[-1]
     if dry:
-        return f"would let node {server} take a key on the root's disk from node {number}"
-    hint = "apt install sg3-utils; a disk without persistent reservations needs another fence: see README.hardmounts"
+        return f"would let node {server} take a key on the root disk from node {number}"
+    hint = "apt install sg3-utils; a disk without persistent reservations needs another fencing method: see ha-fencing in the manual"
     remote_commands.ask_node(number, [enable.RESERVER, "try", device], hint=hint)
     try:
         remote_commands.ask_node(number, [enable.RESERVER, "try", device, "keep"], hint=hint)
         remote_commands.ask_node(server, [enable.RESERVER, "try", device, "take"], hint=hint)
     finally:  # it gives back a key that is left
         remote_commands.ask_node(number, [enable.RESERVER, "try", device], hint=hint)
-    return f"node {number}: node {server} has taken its key on the root's disk: ssi-failover on --reserve-disk"
+    return f"node {number}: node {server} has taken its key on the root disk: ssi-failover on --reserve-disk"
 
 
 def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None], *, dry: bool = False) -> str:
@@ -97,7 +97,7 @@ def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None],
     """
     members = {member.number: member for member in pacemaker.query_engine()}
     if number not in members or not members[number].online:
-        raise Error(f"node {number}: expected a member that is ready", hint="ssi-failover")
+        raise Error(f"node {number}: expected an HA node that is ready", hint="ssi-failover")
     if members[number].serves:
         raise Error(f"node {number}: serves the root", hint="ssi-failover move first")
     _require_other_node(cluster, number)
@@ -136,7 +136,7 @@ def _check_engine_board(cluster: Cluster, number: int) -> bool:
     path = failover_settings.find_layer_root(cluster.root) / bmc.IN_IMAGE
     if lines.difference(path.read_text().splitlines(keepends=True) if path.exists() else []):
         raise Error(
-            f"node {number}: the engine has another board for it than /{bmc.BOARDS}",
+            f"node {number}: Pacemaker has a different BMC for it than /{bmc.BOARDS}",
             hint="ssi-failover update, and the restart if that asks for one",
         )
     return bool(lines)
@@ -181,10 +181,10 @@ def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], war
         if not boards:
             raise
         if len(cluster.nodes) > 2:
-            warn(f"{problem}; only two members without a witness need none")
+            warn(f"{problem}; only a two-node cluster needs none")
     if boards and (askers := [other for other in cluster.root_capable if other != number]):
         bmc.check_boards(askers, boards)
-        say(f"node {number}: its management board answers node {', '.join(map(str, askers))}")
+        say(f"node {number}: its BMC answers node {', '.join(map(str, askers))}")
     return bool(boards)
 
 
@@ -195,7 +195,7 @@ def _require_other_node(cluster: Cluster, number: int) -> None:
 
 def _require_no_engine(cluster: Cluster) -> None:
     if engine_members.query_engine_view(cluster.init_node.number):
-        raise Error("the engine runs until the whole cluster restarts", hint="ssi-shutdown -r")
+        raise Error("the HA stack runs until the whole cluster restarts", hint="ssi-shutdown -r")
 
 
 def _require_spare_node(cluster: Cluster, number: int) -> str:

@@ -55,7 +55,7 @@ def read_boards(root: Path) -> list[Board]:
             raise Error(f"{path}:{at}: {number}: expected the number of a node, once each")
         if kind in _PROGRAMS and not _BY_ADDRESS.match(words[0]):
             raise Error(
-                f"{path}:{at}: {words[0]}: expected an IPv4 address: no name can be asked for while there is no root"
+                f"{path}:{at}: {words[0]}: expected an IPv4 address: host names cannot be resolved while the root filesystem is down"
             )
         if kind == "command" and not words[0].startswith("/"):
             raise Error(f"{path}:{at}: {words[0]}: expected an absolute path")
@@ -81,13 +81,13 @@ def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
             if answer.status != 0:
                 text = answer.output.decode(errors="replace").strip() or f"no answer of {board.kind} {board.words[0]}"
                 raise Error(
-                    f"node {answer.number}: cannot switch the power of node {board.node}: {text}",
-                    hint="see README.hardmounts",
+                    f"node {answer.number}: cannot control the power of node {board.node}: {text}",
+                    hint="see ha-fencing in the manual",
                 )
             if b"off" in answer.output.splitlines():  # it would count as fenced at once
                 raise Error(
                     f"node {board.node}: {board.kind} {board.words[0]} says that it is off",
-                    hint=f"if it runs, /{BOARDS} names the board of another machine",
+                    hint=f"if it runs, /{BOARDS} lists the BMC of another machine",
                 )
 
 

@@ -15,7 +15,7 @@ from openssi.core.errors import Error
 from openssi.initrd.formats import codecs, cpio
 
 CHANGE = "cluster/etc/failover-change.cpio"  # with the secrets; only while the members read it
-MEMBERS_HINT = 'see "Change the members" in README.hardmounts'
+MEMBERS_HINT = "see ha-changes in the manual"
 _CONFIGURATION = "etc/failover.configuration"  # in that archive: the CIB without its epoch
 _OF_A_MEMBER = (
     "power-",
@@ -101,8 +101,8 @@ def find_restart_reason(running: EngineView, target: EngineView) -> str:
     """
     if running.pair != target.pair:
         raise Error(
-            f"root failover runs {'without' if running.pair else 'with'} a majority: "
-            "two members without a witness fence in another way than more do",
+            f"root failover runs {'without' if running.pair else 'with'} quorum: "
+            "a two-node cluster fences differently from a larger one",
             hint=MEMBERS_HINT,
         )
     if running.volumes != target.volumes:
@@ -112,10 +112,10 @@ def find_restart_reason(running: EngineView, target: EngineView) -> str:
         )
     both = running.members.keys() & target.members.keys()
     if running.fixed != target.fixed or any(running.members[n][0] != target.members[n][0] for n in both):
-        return "the engine runs with other settings"
+        return "the HA stack runs with other settings"
     most = max(len(running.members), len(target.members))
     if running.members != target.members and 2 * len(both & running.online) <= most:
-        return f"{len(both & running.online)} of {most} members would vote during the change, which is no majority"
+        return f"{len(both & running.online)} of {most} HA nodes would vote during the change, which is not a quorum"
     return ""
 
 

@@ -16,7 +16,7 @@ from openssi.core import run
 from openssi.core.errors import Error
 from openssi.initrd.formats import codecs
 
-PENDING_END = "root failover is switched off, which needs a restart of the whole cluster"
+PENDING_END = "root failover is disabled, which needs a restart of the whole cluster"
 PENDING_SETTINGS = "root failover has new settings, which need a restart of the whole cluster"
 
 
@@ -25,7 +25,7 @@ def require_no_member(root: Path, number: int) -> None:
     settings = failover_settings.read_failover_settings(root)
     named = (*settings.witnesses, *(copy.node for copy in settings.copies)) if settings else ()
     if number in named or _list_roles(root, number):
-        raise Error(f"node {number}: a member of root failover: the engine would still count on it", hint=MEMBERS_HINT)
+        raise Error(f"node {number}: is an HA node: the HA stack would still count on it", hint=MEMBERS_HINT)
 
 
 def check_member_change(root: Path, old: Node, new: Node) -> None:
@@ -37,12 +37,12 @@ def check_member_change(root: Path, old: Node, new: Node) -> None:
     demoted = old.initnode and not new.initnode and failover_settings.read_failover_settings(root) is None
     roles = _list_roles(root, old.number) if readdressed or unbootable or demoted else []
     for refused, reason in (
-        (readdressed and roles, f"the engine knows it as {old.ip}"),
-        (unbootable and roles, "it starts the engine from its boot device"),
-        (demoted and any(roles), "the engine would still give it the root"),
+        (readdressed and roles, f"Corosync knows it as {old.ip}"),
+        (unbootable and roles, "it starts the HA stack from its boot device"),
+        (demoted and any(roles), "Pacemaker would still give it the root"),
     ):
         if refused:
-            raise Error(f"node {old.number}: a member of root failover: {reason}", hint=MEMBERS_HINT)
+            raise Error(f"node {old.number}: is an HA node: {reason}", hint=MEMBERS_HINT)
 
 
 def explain_no_init_flag(root: Path, number: int, bootdev: str | None = None) -> str:
@@ -52,10 +52,10 @@ def explain_no_init_flag(root: Path, number: int, bootdev: str | None = None) ->
     """
     settings = failover_settings.read_failover_settings(root)
     if settings and not settings.partitions_of(number):
-        return "has no copy of the root: DRBD mirrors it between two other nodes"
+        return "has no replica of the root filesystem: DRBD replicates it between two other nodes"
     is_pair = bootdev is None and (view := read_next_view(root)) and view.pair
     if is_pair and query_engine_view(configuration.load_cluster(root).init_node.number):
-        return "cannot become a member while root failover runs on two nodes without a witness"
+        return "cannot become an HA node while root failover runs as a two-node cluster"
     return ""
 
 
@@ -125,5 +125,5 @@ def require_members_for_start(cluster: Cluster, living: Collection[int]) -> None
     if absent and (lacks_copy or 2 * len(absent) >= len(members) + bool(settings.witness_host)):
         raise Error(
             f"node {remote_commands.format_ranges(absent)}: not up, and the cluster would wait for it after the restart",
-            hint="start it first; or --force, and see ssi.alone in README.hardmounts",
+            hint="start it first; or --force, and see ssi.alone in the manual, ha-recovery",
         )

@@ -37,7 +37,7 @@ _MEMBER = "run/ssi/failover"  # made by the members' boot image
 TEMPLATES = Path("usr/share/openssi/failover/templates")
 INTERNAL = "internal"  # DRBD's word
 OFF_HINT = "ssi-failover off, and a restart of the cluster, first"
-BY_HAND = "only you can fence it: there is no witness, no management board and no reserved disk"
+BY_HAND = "needs manual fencing: there is no witness, no BMC and no SCSI-3 reservation"
 _DEVICE = re.compile(r"UUID=[0-9a-fA-F-]+")
 _PARTITION = re.compile(r"PARTUUID=[0-9a-fA-F-]+")
 
@@ -69,7 +69,9 @@ class Copy:
     @property
     def text(self) -> str:
         """Its table in failover.toml."""
-        text = f'\n[[copies]]  # kept equal by DRBD\nnode = {self.node}\ndisk = "{self.disk}"\nmetadata = "{self.metadata}"\n'
+        text = (
+            f'\n[[copies]]  # a DRBD replica\nnode = {self.node}\ndisk = "{self.disk}"\nmetadata = "{self.metadata}"\n'
+        )
         return text + (f'filesystem = "{self.filesystem}"\n' if self.filesystem else "")
 
     @property
@@ -98,7 +100,7 @@ class FailoverSettings:
 
     def __post_init__(self) -> None:
         if not _DEVICE.fullmatch(self.device):
-            raise ValueError(f"key 'device': {self.device!r}: expected UUID=… of the root's filesystem")
+            raise ValueError(f"key 'device': {self.device!r}: expected UUID=… of the root filesystem")
         if not 1000 <= self.token_ms <= 60000:
             raise ValueError(f"key 'token-ms': {self.token_ms}: expected 1000 to 60000")
         if not 3 <= self.watchdog_s <= 60:
@@ -112,7 +114,7 @@ class FailoverSettings:
         numbers = sorted({copy.node for copy in self.copies})
         expected = [(number, filesystem) for number in numbers for filesystem in self.volumes]
         if len(numbers) != 2 or sorted((copy.node, copy.filesystem) for copy in self.copies) != expected:
-            raise ValueError("key 'copies': expected two nodes, each with the root and the same further filesystems")
+            raise ValueError("key 'copies': expected two nodes, each with the root and the same additional filesystems")
         for number in numbers:
             partitions = self.partitions_of(number)
             if twice := [name for name in partitions if partitions.count(name) > 1]:
@@ -127,10 +129,10 @@ class FailoverSettings:
             "# Root failover, written by ssi-failover; after a change: ssi-failover update\n"
             f'device = "{self.device}"  # the root\n'
             f"witnesses = {list(self.witnesses)}  # nodes that vote, but can't serve the root\n"
-            f'witness-host = "{self.witness_host}"  # a machine outside of the cluster that votes\n'
-            f"token-ms = {self.token_ms}  # without a sign of life: the node is given up\n"
-            f"watchdog-s = {self.watchdog_s}  # after it has lost the majority, a node resets itself\n"
-            f"reserve-disk = {str(self.reserve_disk).lower()}  # a lost node can't write to the root's disk: see README.hardmounts\n"
+            f'witness-host = "{self.witness_host}"  # a quorum device outside the cluster\n'
+            f"token-ms = {self.token_ms}  # a node that is silent this long is declared dead\n"
+            f"watchdog-s = {self.watchdog_s}  # a node resets this long after losing quorum\n"
+            f"reserve-disk = {str(self.reserve_disk).lower()}  # fence by SCSI-3 reservations: see ha-fencing in the manual\n"
         ) + "".join(copy.text for copy in self.copies)
 
     @property
@@ -188,7 +190,7 @@ def uses_failover(root: Path) -> bool:
 def require_off(root: Path) -> None:
     """Raise Error if the tree ``root`` uses_failover()."""
     if uses_failover(root):
-        raise Error("root failover is on", hint=OFF_HINT)
+        raise Error("root failover is enabled", hint=OFF_HINT)
 
 
 def awaits_restart(root: Path) -> bool:
@@ -230,16 +232,16 @@ def list_members(cluster: Cluster, settings: FailoverSettings) -> list[Node]:
     if len(able) < 2:
         raise Error(
             f"one node can serve the root, node {(able or [cluster.init_node])[0].number}: expected two",
-            hint="ssi-chnode N --failover, for a node whose machine reaches the root's disk",
+            hint="ssi-chnode N --failover, for a node that is attached to the shared storage",
         )
     if settings.copies and {copy.node for copy in settings.copies} != {node.number for node in able}:
         raise Error(
-            f"node {', '.join(str(node.number) for node in able)}: can serve the root: expected those two that have a copy of it",
+            f"node {', '.join(str(node.number) for node in able)}: can serve the root: expected the two that have a DRBD replica",
             hint="ssi-failover on --copy NODE:DISK[:METADATA], for both",
         )
     if settings.witness_host and len(members) % 2:
         raise Error(
-            f"{len(members)} nodes vote: an odd number needs no witness outside of the cluster",
+            f"{len(members)} nodes vote: an odd number needs no quorum device",
             hint="/cluster/etc/failover.toml: witnesses, witness-host",
         )
     return members

@@ -47,7 +47,7 @@ def list_login_programs(root: Path) -> list[str]:
         if path.endswith("/modprobe"):
             raise Error(
                 f"{root / LOGIN}: {path}: expected modprobe without a path: only busybox's reads the tables of the boot image",
-                hint="see README.hardmounts, A disk on iSCSI",
+                hint="see ha-iscsi in the manual",
             )
     return sorted(paths)
 
@@ -57,7 +57,7 @@ def list_login_warnings(root: Path) -> list[str]:
     files = _FILE.findall(_read_commands(root))
     present = {*list_login_programs(root), *(path for written, path in files if written)}
     return [
-        f"/{LOGIN}: {path}: will not be in the boot image: if the script reads it, no member reaches its disk"
+        f"/{LOGIN}: {path}: will not be in the boot image: if the script reads it, no HA node reaches its disk"
         for path in sorted({path for _, path in files} - present)
         if (root / path[1:]).is_file()
     ]

@@ -56,7 +56,7 @@ def list_moved(
     able = [node.number for node in members if node.initnode]
     entries, volumes = read_lines(cluster), settings.volumes
     if unlisted := volumes.keys() - {"", *(entry.device for entry in entries)}:
-        raise Error(f"/etc/fstab: expected a line with chard for {min(unlisted)}, which has copies", hint=OFF_HINT)
+        raise Error(f"/etc/fstab: expected a line with chard for {min(unlisted)}, which has replicas", hint=OFF_HINT)
     served = {entry.point: entry.device for entry in derived_files.read_moved(cluster.root) if running}
     for entry in entries:
         if fault := _find_fault(cluster, entry, able) or _find_conflict(cluster, entry):
@@ -108,7 +108,7 @@ def _find_conflict(cluster: Cluster, entry: FstabEntry) -> str:
         if other.device == entry.device:
             return f"{entry.device} has another line, for {other.point}: two nodes that mount it would destroy it"
         if other.moves and Path(entry.point).is_relative_to(other.point):
-            return f"lies in {other.point}: expected a directory on the root's own filesystem"
+            return f"lies in {other.point}: expected a directory on the root filesystem itself"
     return ""
 
 
@@ -125,8 +125,8 @@ def _check_disk(
             disks = remote_commands.ask_node(number, ["sh", "-c", _DISKS, "sh", entry.device, settings.device])
             if len(set(disks)) > 1:
                 raise Error(
-                    f"/etc/fstab: {entry.point}: on another disk than the root: reserve-disk would not keep a lost node from it",
-                    hint="move it to the root's disk, or use another fence",
+                    f"/etc/fstab: {entry.point}: on another disk than the root: reserve-disk would not fence a lost node from it",
+                    hint="move it to the root disk, or use another fencing method",
                 )
 
 
@@ -185,7 +185,7 @@ def compare_served(table: str, lines: Iterable[str]) -> Iterator[str]:
         entry = entries.pop(point, None)
         # After an error ext4 refuses writes, and may still be listed as rw.
         if int(match["errors"]):
-            yield f"{point} has errors: it needs e2fsck (see README.hardmounts)"
+            yield f"{point} has errors: it needs e2fsck (see ha-recovery in the manual)"
         elif match["mode"] == "ro" and entry and "ro" not in entry.options:
             yield f"{point} is read-only: is its disk write-protected?"
         if not entry and point != "/":

@@ -49,9 +49,9 @@ def read_engine_report(timeout: float = run.PATIENCE_S) -> bytes:
 def list_failed_fences(report: bytes) -> list[str]:
     """Return a line for each means of fencing that the engine cannot use, by the XML ``report`` of crm_mon(8)."""
     return sorted(
-        f"the management board of node {name[6:]} does not answer the engine"
+        f"the BMC of node {name[6:]} does not answer Pacemaker"
         if name.startswith("power-")
-        else "the engine cannot reserve the root's disk"
+        else "Pacemaker cannot reserve the root disk"
         for resource in ElementTree.fromstring(report).iter("resource")  # noqa: S314 - of our own engine
         if (name := resource.get("id", "")).startswith("power-") or name == "disk"
         if resource.get("role") != "Started" or resource.get("failed") == "true"
@@ -110,9 +110,7 @@ def choose_server(members: Iterable[EngineMember], able: Collection[int], target
         return ready[0]
     if target not in ready:
         who = "no other node can" if target is None else f"node {target} cannot"
-        raise Error(
-            f"{who} take the root now: down, on standby, banned, or without the root's disk", hint="ssi-failover"
-        )
+        raise Error(f"{who} take the root now: down, on standby, banned, or without the root disk", hint="ssi-failover")
     return target
 
 
@@ -142,7 +140,7 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
         return f"the root is served by node {target.number} already"
     if is_in_maintenance(report):
         raise Error(
-            "the engine is in maintenance mode and moves nothing",
+            "Pacemaker is in maintenance mode and moves nothing",
             hint="repeat ssi-shutdown if that was interrupted; else end the mode as you began it",
         )
     number = choose_server(members, able, target.number if target else None)
@@ -202,11 +200,11 @@ def confirm_switched_off(root: Path, number: int, *, dry: bool = False) -> str:
     """Tell the engine that node ``number`` is off, and return the line to print; Error unless awaits_administrator()."""
     if not awaits_administrator(root, number):
         raise Error(
-            f"node {number}: the engine on this node does not wait for it to be switched off", hint="ssi-failover"
+            f"node {number}: Pacemaker on this node is not waiting for it to be powered off", hint="ssi-failover"
         )
     if not dry:
         _flag_file(root, _UNFENCED.format(number)).rename(_flag_file(root, _SWITCHED_OFF.format(number)))
-    return f"node {number} {'would count' if dry else 'counts'} as switched off"
+    return f"node {number} {'would count' if dry else 'counts'} as powered off"
 
 
 def have_takeovers_ended() -> bool:
@@ -227,4 +225,4 @@ def end_takeovers(living: Iterable[int]) -> list[str]:
     answers = parallel_commands.run_on_nodes(
         members & set(living), [IN_LAYER, "/lib/failover/stop"], timeout=run.PATIENCE_S
     )
-    return [f"node {a.number}: the HA engine does not stop: exit status {a.status}" for a in answers if a.status != 0]
+    return [f"node {a.number}: the HA stack does not stop: exit status {a.status}" for a in answers if a.status != 0]

@@ -107,9 +107,12 @@ def _explain_failure(address: str, status: int, errors: bytes) -> Error:
     lines = errors.decode(errors="replace").strip().splitlines() or ["expected two certificates from it"]
     reason, hint = lines[-1].removeprefix("openssi-witness: error: "), ""
     if status == _NOT_FOUND:
-        reason, hint = "openssi-witness: not found", "install the package openssi-witness there: see README.hardmounts"
+        reason, hint = (
+            "openssi-witness: not found",
+            "install the package openssi-witness there: see ha-quorum-device in the manual",
+        )
     elif b"IDENTIFICATION HAS CHANGED" in errors and status == _SSH_FAILED:
         hint = f"if the machine was replaced: ssh-keygen -R {address}"
     elif reason == lines[-1]:  # an error of openssi-witness has its own remedy
-        hint = f"ssh root@{address} openssi-witness must work: see README.hardmounts"
+        hint = f"ssh root@{address} openssi-witness must work: see ha-quorum-device in the manual"
     return Error(f"witness {address}: {reason}", hint=hint)

@@ -42,7 +42,7 @@ def query_votes(timeout: float = run.PATIENCE_S) -> Votes:
     report = output.decode(errors="replace")
     counts = re.search(r"^Expected votes: +(\d+)[\s\S]*^Quorum: +(\d+)", report, re.MULTILINE)
     if counts is None:
-        raise Error("the HA engine does not report its votes", hint=f"{IN_LAYER} corosync-quorumtool -s")
+        raise Error("Corosync does not report its votes", hint=f"{IN_LAYER} corosync-quorumtool -s")
     devices = dict(re.findall(r"^ +([1-9]\d*) +1 +(\S+)", report, re.MULTILINE))  # node 0 is the witness
     witnessed = frozenset(int(node) for node, flags in devices.items() if flags.startswith("A,V,"))  # alive, and votes
     return Votes(frozenset(map(int, devices)), witnessed, int(counts[1]), int(counts[2]))
@@ -70,7 +70,7 @@ def require_voters_among(root: Path, living: Collection[int], seconds: float) ->
     while unseen := query_votes().nodes.difference(living):
         if time.monotonic() >= end or not unseen <= ending_nodes.list_ending_nodes(root):
             raise Error(
-                f"node {format_ranges(sorted(unseen))}: not up, but its engine runs, and would keep the others from serving the root again",
-                hint="repeat the command when it is up or off; --force goes on",
+                f"node {format_ranges(sorted(unseen))}: not up, but its HA stack runs, and would keep the others from serving the root again",
+                hint="repeat the command when it is up or off; --force overrides",
             )
         time.sleep(1)

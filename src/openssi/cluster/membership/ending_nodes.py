@@ -32,7 +32,7 @@ def require_no_inhibitor(numbers: Sequence[int], timeout: float) -> None:
         if answer.status == 0 and b"shutdown" in answer.output:
             raise Error(
                 f"node {answer.number}: a program inhibits its shutdown",
-                hint=f"onnode {answer.number} systemd-inhibit --list; --force goes on",
+                hint=f"onnode {answer.number} systemd-inhibit --list; --force overrides",
             )
 
 
@@ -73,7 +73,7 @@ def require_down(cluster: configuration.Cluster, node: Node, say: Callable[[str]
     announced = False
     while (word := _read_state(cluster, node, label)) not in (DOWN, NEVERUP):
         if word not in _GOING or time.monotonic() >= end:
-            remedy = f"{node.ip} answers: switch it off" if word == _RUNNING else f"ssi-shutdown -h -n {node.number}"
+            remedy = f"{node.ip} answers: power it off" if word == _RUNNING else f"ssi-shutdown -h -n {node.number}"
             raise Error(f"{label} is {word}", hint=f"{remedy} first, or --force")
         if not announced:
             say(f"{label} is {word}: waiting for it to be {DOWN}")
@@ -85,7 +85,7 @@ def _read_state(cluster: configuration.Cluster, node: Node, label: str) -> str:
     try:
         members = serf.read_members(cluster.root)
     except Error as problem:
-        hint = "if it is switched off: --force"
+        hint = "if it is powered off: --force"
         raise Error(f"{label}: its state is unknown: {problem.message}", hint=hint) from None
     if node.number in members and members[node.number].cause == serf.LEFT and is_answering(node.ip):
         return _RUNNING

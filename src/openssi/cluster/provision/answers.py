@@ -54,7 +54,7 @@ class CheckedAnswers:
 def read_answers(path: Path) -> Answers:
     """Return the answers in the file ``path`` (TOML); Error names the unknown or ill-typed key."""
     if not path.exists():
-        raise Error(f"{path}: no such file", hint="--answers names a TOML file of answers")
+        raise Error(f"{path}: no such file", hint="--answers takes a TOML file of answers")
     return config.read_toml(path, Answers)
 
 
@@ -88,7 +88,7 @@ def find_card(text: str, nics: Sequence[Interface]) -> Interface:
                 raise ValueError(f"{nic}: expected a prefix of 8 to 29, which leaves room for nodes")
             return nic
     choices = ", ".join(nic.name for nic in nics) or "none"
-    raise ValueError(f"card '{text}': expected one with an address (configured: {choices})")
+    raise ValueError(f"interface '{text}': expected one with an address (configured: {choices})")
 
 
 def parse_card(text: str) -> Interface:
@@ -97,10 +97,10 @@ def parse_card(text: str) -> Interface:
     try:
         card = Interface(name, parse_mac(mac), IPv4Interface(address))
     except ValueError as problem:
-        raise ValueError(f"card '{text}': {problem}") from None
+        raise ValueError(f"interface '{text}': {problem}") from None
     check_interconnect_address(card.ip, card.network)
     if not 8 <= card.network.prefixlen <= 29:
-        raise ValueError(f"card '{text}': expected a prefix of 8 to 29")
+        raise ValueError(f"interface '{text}': expected a prefix of 8 to 29")
     return card
 
 

@@ -158,13 +158,13 @@ def _check_other_nodes(root: Path, answers: CheckedAnswers) -> None:
         other = f"node {node.number} ({before.name_of(node.number)})"
         if IPv4Address(node.ip) not in answers.nic.network:
             raise Error(
-                f"card {answers.nic}: {other} has {node.ip}, which is not in {answers.nic.network}",
+                f"interface {answers.nic}: {other} has {node.ip}, which is not in {answers.nic.network}",
                 hint=f"ssi-rmnode {node.number} first, then ssi-addnode it again",
             )
         own = {
             "service address": answers.service_address,
             "CVIP": answers.cvip,
-            f"card {answers.nic.name}": answers.nic.ip,
+            f"interface {answers.nic.name}": answers.nic.ip,
         }
         for answer, address in own.items():
             if address == node.ip:

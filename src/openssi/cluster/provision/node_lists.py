@@ -53,7 +53,7 @@ def list_waiting_nodes(cluster: Cluster) -> list[ListedNode]:
     """Return the machines that wait to be added, by MAC; Error when there is none."""
     macs = sorted({lease.mac for lease in dhcp.find_waiting_machines(cluster.root, cluster.nodes)})
     if not macs:
-        raise Error("no machine waits to be added", hint="start one by its network boot")
+        raise Error("no machine is waiting to be added", hint="boot one from the network")
     return [ListedNode(f"machine {mac}", mac) for mac in macs]
 
 

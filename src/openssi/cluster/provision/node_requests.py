@@ -78,10 +78,10 @@ def check_changed_node(cluster: Cluster, node: Node, nodename: str | None) -> No
         raise Error(f"node {number}: is the init node; its init flag must be 1")
     if (old.ip, old.mac) != (node.ip, node.mac):
         raise Error(
-            f"node {number}: is the init node; address and MAC must be those of its card: {old.ip}, {old.mac}",
+            f"node {number}: is the init node; address and MAC must be those of its NIC: {old.ip}, {old.mac}",
             hint="ssi-failover move first"
             if failover_settings.uses_failover(cluster.root)
-            else "configure the card, then run ssi-create again, which reads both from it",
+            else "configure the interface, then run ssi-create again, which reads both from it",
         )
 
 
@@ -122,7 +122,7 @@ def check_free_address(cluster: Cluster, text: str, mac: str = "", but: int = 0)
         if node.ip == address and node.number != but:
             raise ValueError(f"address {address}: node {node.number} has it; expected an unused address")
     if address in (cluster.service_address, cluster.settings.cvip):
-        raise ValueError(f"address {address}: belongs to the cluster; expected one for the node alone")
+        raise ValueError(f"address {address}: belongs to the cluster; expected an unused one")
     for lease in dhcp.find_waiting_machines(cluster.root, cluster.nodes):
         if lease.ip == address and lease.mac not in mac.split(","):
             raise ValueError(f"address {address}: leased to {lease.mac}, which waits to be added; expected another")

@@ -26,7 +26,7 @@ def parse_mac(text: str) -> str:
     if not _MAC.fullmatch(mac):
         raise AddressError(f"MAC '{text}': expected six hex pairs such as 52:54:00:12:34:56")
     if int(mac[:2], 16) & 1 or mac == "00:00:00:00:00:00":
-        raise AddressError(f"MAC '{text}': a multicast or null address; expected a card's own, as ip link prints it")
+        raise AddressError(f"MAC '{text}': a multicast or null address; expected a NIC's own, as ip link prints it")
     return mac
 
 

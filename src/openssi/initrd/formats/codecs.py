@@ -23,7 +23,7 @@ MAGICS = {
     "bzip2": b"BZh",
 }
 # The remedy where a file is not a boot image.
-BOOT_IMAGE_HINT = "name a boot image: /boot/openssi-initrd.img-VERSION"
+BOOT_IMAGE_HINT = "specify a boot image: /boot/openssi-initrd.img-VERSION"
 
 CODECS = ("zstd", "gzip", "xz", "lz4", "none")
 LEVELS = {"zstd": 4, "gzip": 6, "xz": 6, "lz4": 9, "none": 0}

@@ -28,11 +28,11 @@ JOIN = "ssi-chnode 4 --failover --device UUID=4"
     [
         ("ssi-rmnode 2 --force", "one node can serve the root"),
         ("ssi-rmnode 2 --dry-run", "one node can serve the root"),
-        ("ssi-rmnode 3,4 --force", "runs with a majority"),
+        ("ssi-rmnode 3,4 --force", "runs with quorum"),
         ("ssi-chnode 2 --no-failover", "one node can serve the root"),
-        ("ssi-chnode 2 --ip 10.0.0.22", "the engine knows it as 10.0.0.2"),
-        ("ssi-chnode 3 --ip 10.0.0.33 --force", "the engine knows it as 10.0.0.3"),
-        ("ssi-chnode 3 --device none", "it starts the engine from its boot device"),
+        ("ssi-chnode 2 --ip 10.0.0.22", "Corosync knows it as 10.0.0.2"),
+        ("ssi-chnode 3 --ip 10.0.0.33 --force", "Corosync knows it as 10.0.0.3"),
+        ("ssi-chnode 3 --device none", "it starts the HA stack from its boot device"),
         (f"{JOIN} --ip 10.0.0.44 --force", "change its address first"),
     ],
 )
@@ -89,7 +89,7 @@ def test_the_table_lets_a_node_serve_the_root_for_as_long_as_the_engine_may(
 @pytest.mark.parametrize(
     ("line", "online", "token_ms", "says"),
     [
-        ("ssi-rmnode 3 --force", "node1 node2 node3", SETTINGS.token_ms, "2 of 4 members would vote"),
+        ("ssi-rmnode 3 --force", "node1 node2 node3", SETTINGS.token_ms, "2 of 4 HA nodes would vote"),
         ("ssi-rmnode 3 --force", "node1 node2 node3 node4", 4000, "runs with other settings"),
         ("ssi-chnode 1 --no-failover", "node1 node2 node3 node4", SETTINGS.token_ms, "init"),
     ],
@@ -139,7 +139,7 @@ def test_no_witness_is_replaced_while_the_engine_waits_for_a_restart(
     # One that is lost for good would hold up each update, and so the restart.
     engine.view = engine.view.replace("node3", "")
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
-    assert "node 3: its boot device still has the engine" in capsys.readouterr().err
+    assert "node 3: its boot device still has the HA runtime" in capsys.readouterr().err
 
 
 def test_a_witness_that_is_replaced_before_the_first_start_loses_the_engine(
@@ -185,7 +185,7 @@ def test_a_node_without_the_engine_asks_it_whether_a_member_has_left(
     engine.failing = "boot device"
     assert call("ssi-rmnode 3 --force", monkeypatch) == 1
     assert call("ssi-rmnode 3 --force", monkeypatch) == 1
-    assert "the engine would still count on it" in capsys.readouterr().err
+    assert "the HA stack would still count on it" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -231,4 +231,4 @@ def test_no_third_node_may_take_a_root_that_has_two_copies(
     copies = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
     (failover_tree / failover_settings.SETTINGS).write_text(replace(SETTINGS, copies=copies).text)
     assert call(line, monkeypatch) == 1
-    assert "has no copy of the root" in capsys.readouterr().err
+    assert "has no replica" in capsys.readouterr().err

@@ -28,7 +28,7 @@ def tree(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--undo", "--force"], "root failover is on"),
+        (["--undo", "--force"], "root failover is enabled"),
         ([*CARD, "--root-failover", "no"], "--root-failover"),
         ([*CARD, "--service-address", "10.0.0.100"], "--service-address"),
         (["--interconnect", "eth1,52:54:00:00:00:01,10.0.0.9/24"], "--interconnect"),

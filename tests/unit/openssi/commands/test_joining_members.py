@@ -41,7 +41,7 @@ def test_no_node_waits_to_join_two_nodes_alone_once_they_run(
     restart_with(PAIR, engine)
     before = machine_tree.picture(engine.root)
     assert call(line, monkeypatch) == 1
-    assert "runs on two nodes without a witness" in capsys.readouterr().err
+    assert "runs as a two-node cluster" in capsys.readouterr().err
     assert machine_tree.picture(engine.root) == before
     engine.view = ""  # before the first restart
     assert call(line, monkeypatch) == 0

@@ -76,7 +76,7 @@ def test_a_cluster_that_has_got_root_failover_keeps_its_settings(
     path = cluster_tree / failover_settings.SETTINGS
     answer_after(lambda: path.write_text('device = "UUID=1-2"\n'), "y\n", monkeypatch)
     assert invoke(monkeypatch, ssi_create, *line.split()) == 1
-    assert "root failover is on" in capsys.readouterr().err
+    assert "root failover is enabled" in capsys.readouterr().err
     assert configuration.load_cluster(cluster_tree).settings == before
 
 
@@ -84,8 +84,8 @@ def test_a_cluster_that_has_got_root_failover_keeps_its_settings(
     ("line", "says"),
     [
         ("--undo", "has other nodes: 2"),
-        ("--undo --force", "root failover is on"),
-        (f"{ANSWERS} --root-failover no --service-address 10.0.0.100", "root failover is on"),
+        ("--undo --force", "root failover is enabled"),
+        (f"{ANSWERS} --root-failover no --service-address 10.0.0.100", "root failover is enabled"),
     ],
 )
 def test_a_cluster_is_checked_again_when_the_lock_was_taken(

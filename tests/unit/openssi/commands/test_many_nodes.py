@@ -163,7 +163,7 @@ def test_a_node_that_hangs_keeps_the_others_up_only_without_force(
     assert invoke(monkeypatch, ssi_shutdown, "-h", "--timeout", "0.1", "--force") == 0
     assert capsys.readouterr().out.splitlines() == [
         "node 2: poweroff",
-        "node 2: not down after 0 s: going on without it",
+        "node 2: not down after 0 s: continuing without it",
         "node 1: poweroff",
     ]
     (tree / serf.MEMBERS).unlink()

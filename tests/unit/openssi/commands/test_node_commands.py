@@ -163,7 +163,7 @@ def test_all_that_wait_are_added_in_the_order_of_their_cards(
     tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert invoke(monkeypatch, ssi_addnode, "--all-waiting") == 1
-    assert "no machine waits to be added" in capsys.readouterr().err
+    assert "no machine is waiting to be added" in capsys.readouterr().err
     leases = "".join(f"4000000000 {mac(number)} 10.0.0.{200 + number} * *\n" for number in (8, 7))
     (tree / dhcp.LEASES).write_text(leases)
     assert invoke(monkeypatch, ssi_addnode, "--all-waiting") == 0

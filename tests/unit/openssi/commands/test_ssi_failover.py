@@ -23,7 +23,7 @@ from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.core import files, prompt, run
 
 DISK = "UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a"
-IMAGES = "! node 1, 2, 3: boot image with the HA layer and i6300esb, onto their boot devices"
+IMAGES = "! node 1, 2, 3: boot image with the HA runtime and i6300esb, onto their boot devices"
 REPORT = b"""<pacemaker-result><summary><cluster_options maintenance-mode="%b"/></summary>
 <nodes><node name="node1" id="1" online="true"/><node name="node2" id="2" online="true"/><node name="node3" id="3" online="true"/></nodes>
 <resources><resource id="root" role="Started"><node name="node1"/></resource></resources></pacemaker-result>"""
@@ -43,7 +43,7 @@ def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     [
         ("on --witness 3", IMAGES),
         ("update", IMAGES),
-        ("off", "! nodes boot without the HA layer, the init node from the root's disk"),
+        ("off", "! nodes boot without the HA runtime, the init node from the root disk"),
         ("move", "would move the root to node 2"),
         ("standby 1", "would be: node 1 does not serve the root until it restarts, or ssi-failover unstandby"),
         ("unstandby 2", "would be: node 2 may serve the root"),
@@ -207,25 +207,25 @@ def test_a_member_whose_watchdog_may_not_reset_it_is_named(
 @pytest.mark.parametrize(
     ("words", "trouble", "orders", "status", "says"),
     [
-        ("2", "", ["off 2", "on 2"], 0, "node 2: was reset by its management board"),
+        ("2", "", ["off 2", "on 2"], 0, "node 2: was reset by its BMC"),
         ("3", "", ["watchdog 3"], 0, "node 3: was reset by its watchdog"),
         ("3", "back at once", ["watchdog 3"], 0, "node 3: was reset by its watchdog"),
-        ("2", "runs on", ["off 2", "on 2"], 1, "node 2: still runs: its management board"),
+        ("2", "runs on", ["off 2", "on 2"], 1, "node 2: still runs: its BMC"),
         ("3", "runs on", ["watchdog 3"], 1, "node 3: still runs: its watchdog"),
         ("2", "cut off", ["off 2", "on 2"], 1, "node 2: still runs"),
         ("3", "hangs", ["watchdog 3"], 1, "node 3: not back"),
-        ("2", "off", ["on 2"], 1, "may its user switch the power"),
-        ("2 --dry-run", "", [], 0, "its management board answers node 1\nwould reset node 2"),
+        ("2", "off", ["on 2"], 1, "may its user control power"),
+        ("2 --dry-run", "", [], 0, "its BMC answers node 1\nwould reset node 2"),
         ("3 --dry-run", "", [], 0, "node 3: has a watchdog: iTCO_wdt\nwould reset node 3"),
         ("1", "", [], 0, "node 1: serves the root, so it is not reset"),
         ("2", "says off", [], 1, "node 2: ipmi 10.9.0.2 says that it is off"),
         ("2", "hangup", ["off 2", "on 2"], 130, "interrupted"),
-        ("2", "status", [], 1, "node 1: cannot switch the power of node 2"),
+        ("2", "status", [], 1, "node 1: cannot control the power of node 2"),
         ("3", "watchdog", [], 1, "node 3: no watchdog"),
-        ("2", "watchdog", ["off 2", "on 2"], 0, "node 2: was reset by its management board"),
+        ("2", "watchdog", ["off 2", "on 2"], 0, "node 2: was reset by its BMC"),
         ("2", "down", [], 1, "node 2: not up"),
         ("2", "typed there", [], 1, "node 2: cannot watch its own reset"),
-        ("2", "engine", [], 1, "the engine runs"),
+        ("2", "engine", [], 1, "the HA stack runs"),
     ],
 )
 def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
@@ -281,12 +281,12 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
         ("2", "3", "fence_power", "node 3: was lost when node 2 was fenced"),
         ("2", "", "fence_power", "node 2: not fenced: no answer"),
         ("3", "", "stonith_admin", "node 3: still runs"),
-        ("2", "", "", "node 2: the engine has another board"),
+        ("2", "", "", "node 2: Pacemaker has a different BMC"),
         ("2 --dry-run", "", "", "would reset node 2"),
         ("1", "", "", "node 1: serves the root"),
-        ("2", "", "", "node 2: expected a member that is ready"),
+        ("2", "", "", "node 2: expected an HA node that is ready"),
         ("2", "", "", "node 2: cannot watch its own reset"),
-        ("2", "", "", "did not boot with the HA layer"),
+        ("2", "", "", "did not boot with the HA runtime"),
     ],
 )
 def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
@@ -312,11 +312,11 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     members = [EngineMember(number, online="ready" not in says, serves=number == 1) for number in (1, 2, 3)]
     (tmp_path / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
     files.write_file(tmp_path / bmc.BOARDS, "2 ipmi 10.9.0.2 admin secret\n", mode=0o600)
-    line = f"2 ipmi 10.9.0.{3 if 'another board' in says else 2} admin secret\n"
+    line = f"2 ipmi 10.9.0.{3 if 'different BMC' in says else 2} admin secret\n"
     path = failover_settings.find_layer_root(tmp_path) / bmc.IN_IMAGE
     path.parent.mkdir(parents=True)
     path.write_text(line)
-    monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA layer" not in says)
+    monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA runtime" not in says)
     monkeypatch.setattr(pacemaker, "query_engine", lambda: members)
     monkeypatch.setattr(quorum, "require_majority_without", lambda *_: None)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if "its own" in says else 1)
@@ -356,7 +356,7 @@ def test_an_order_for_the_engine_fails_while_root_failover_is_off(
     action: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run_command("ssi-failover", [action, "2"] if "standby" in action else [action], monkeypatch) == 1
-    assert f"{action}: root failover is off" in capsys.readouterr().err
+    assert f"{action}: root failover is disabled" in capsys.readouterr().err
 
 
 def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
@@ -371,7 +371,7 @@ def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith("warning: node 2: has no card in the network of the CVIP 192.0.2.100")
+    assert line.startswith("warning: node 2: has no interface in the network of the CVIP 192.0.2.100")
 
 
 def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_watchdog(
@@ -382,7 +382,7 @@ def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_wa
     monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: ["softdog"] if "watchdog" in argv else [])
     assert run_command("ssi-failover", ["on", "--dry-run"], monkeypatch) == 0
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith("warning: node 2: only you can fence it")
+    assert line.startswith("warning: node 2: needs manual fencing")
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def test_the_new_fingerprint_is_printed_though_a_node_keeps_the_old_key(
     )
     assert printed.err.splitlines() == [
         "node 2: sshd has the old keys: no route",
-        "ssi-rotate-keys: call it again when these nodes are up or off",
+        "ssi-rotate-keys: run it again when these nodes are up or off",
     ]
 
 

@@ -89,7 +89,7 @@ def test_the_init_node_waits_for_a_node_that_has_left_before_the_command(
     machines.off.add(3)
     monkeypatch.setattr(ending_nodes, "is_answering", lambda address: address == "10.0.0.3")
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.000001") == 0
-    assert capsys.readouterr().out.endswith("node 3: still runs: going on without it\nnode 1: poweroff\n")
+    assert capsys.readouterr().out.endswith("node 3: still runs: continuing without it\nnode 1: poweroff\n")
 
 
 @pytest.mark.parametrize(("more", "status"), [("", 0), ("-t 0.000001", 1), ("-t 0.000001 --force", 0)])

@@ -73,7 +73,7 @@ def test_root_failover_does_not_begin_while_the_root_s_disk_can_start_a_machine(
     (machines.root / "boot/grub").mkdir(parents=True)
     (machines.root / "boot/grub/grub.cfg").touch()
     assert invoke(monkeypatch, ssi_shutdown, "-r", "--dry-run") == 1
-    assert "can still start a machine" in capsys.readouterr().err
+    assert "is still bootable" in capsys.readouterr().err
     problems = failover_checks.list_failover_problems(configuration.load_cluster(machines.root), thorough=False)
     assert (root_disk_boot.STILL_STARTS, "ssi-failover update") in problems
 
@@ -277,7 +277,7 @@ def test_no_engine_is_left_behind_on_a_member_that_still_boots(
     monkeypatch.setattr(pacemaker, "end_takeovers", lambda _: [])
     monkeypatch.setattr(serf, "read_members", lambda _: members | {2: Member(2, DOWN, cause, "node", "")})
     assert invoke(monkeypatch, ssi_shutdown, "-h", "-t", "0.01") == 1
-    assert "node 2: not up, but its engine runs" in capsys.readouterr().err
+    assert "node 2: not up, but its HA stack runs" in capsys.readouterr().err
     assert machines.events == []
 
 

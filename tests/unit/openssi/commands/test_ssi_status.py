@@ -30,7 +30,9 @@ def test_a_cvip_that_nobody_can_reach_is_a_problem(cluster_tree: Path, monkeypat
     view = observe_cluster(cluster_tree)
     assert f"the CVIP {CVIP} is not served by this node (systemctl status openssi-cvip)" in _lines(view)
     (cluster_tree / cvip_state.FILE).write_text(cvip_state.format_state(cvip_state.CvipState(CVIP, 1)))
-    assert f"the CVIP {CVIP} can't be reached: no card of this node, its director, is in its network" in _lines(view)
+    assert f"the CVIP {CVIP} can't be reached: no interface of this node, its director, is in its network" in _lines(
+        view
+    )
     links += parse_links(OUTSIDE)
     assert [line for line in _lines(view) if "CVIP" in line] == []
     (cluster_tree / port_weights.FILE).write_text("drained = [2\n")
@@ -83,7 +85,7 @@ def test_a_node_that_is_down_or_short_of_memory_comes_with_a_remedy(cluster_tree
     view.states[2] = DOWN
     assert _lines(view) == [
         "node 1 has 10 MiB of memory left (onnode 1 top -o %MEM)",
-        "node 2 is DOWN (switch it on, or remove it: ssi-rmnode 2)",
+        "node 2 is DOWN (power it on, or remove it: ssi-rmnode 2)",
     ]
 
 

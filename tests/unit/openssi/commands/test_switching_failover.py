@@ -73,7 +73,9 @@ def test_root_failover_stays_off_when_the_login_is_lost(
     assert call("ssi-failover on --witness 3", monkeypatch) == 130
     assert failover_settings.read_failover_settings(engine.root) is None
     warnings = capsys.readouterr().err
-    assert "UUID=1 may have the engine" in warnings and "node 3: its boot device still has the engine" in warnings
+    assert (
+        "UUID=1 may have the HA runtime" in warnings and "node 3: its boot device still has the HA runtime" in warnings
+    )
 
 
 @pytest.mark.parametrize("line", ["ssi-failover on", "ssi-failover update", "ssi-rmnode 3 --force"])
@@ -85,7 +87,7 @@ def test_copies_in_settings_that_were_saved_before_off_are_not_taken_for_equal(
     copies = tuple(Copy(number, "PARTUUID=a", "PARTUUID=b") for number in (1, 2))
     (engine.root / failover_settings.SETTINGS).write_text(replace(SETTINGS, copies=copies).text)
     assert call(line, monkeypatch) == 1
-    assert "the other copy is old" in capsys.readouterr().err and not engine.asked("boot device")
+    assert "the other replica is outdated" in capsys.readouterr().err and not engine.asked("boot device")
 
 
 def test_a_member_is_free_when_the_cluster_has_restarted_without_root_failover(
@@ -118,7 +120,7 @@ def test_off_leaves_what_a_takeover_needs_and_names_a_member_that_keeps_the_engi
     monkeypatch.setattr("openssi.cluster.membership.node_sets.living_nodes", lambda _: [1, 3])
     monkeypatch.setattr(failover_settings, "is_member", lambda _: True)
     assert call("ssi-failover off", monkeypatch) == 0
-    assert "node 2: its boot device still has the engine" in capsys.readouterr().err
+    assert "node 2: its boot device still has the HA runtime" in capsys.readouterr().err
     needed = [engine.root / "cluster/etc" / name for name in ("failover.fstab", "chrony-init.conf")]
     assert refresh.main([]) == 0
     assert all(path.exists() for path in needed)
@@ -235,7 +237,7 @@ def test_the_engine_keeps_a_disk_that_it_has_reserved(
     engine.start("node1 node2 node3")
     (engine.root / failover_settings.SETTINGS).write_text(SETTINGS.text)
     assert call("ssi-failover update", monkeypatch) == 1
-    assert "while the engine has the disk reserved" in capsys.readouterr().err and not engine.asked("boot device")
+    assert "while the HA stack has the disk reserved" in capsys.readouterr().err and not engine.asked("boot device")
 
 
 @pytest.mark.parametrize(("failing", "status"), [("nothing", 0), ("take", 1)])

@@ -96,7 +96,7 @@ def test_the_comments_of_the_administrator_stay(tree: Path, monkeypatch: pytest.
         ("setport_weight --start-port 90 --end-port 80", 1, "ports 90 to 80: expected two from 1 to 65535"),
         ("setport_weight --start-port 80 --weight -1", 1, "weight -1: expected 0 to 65535"),
         ("setport_weight --start-port 80 --weight 3000 --by-load", 1, "weight 3000: expected 0 to 2047"),
-        ("setport_weight --start-port 2049", 1, "port 2049: NFS is never balanced"),
+        ("setport_weight --start-port 2049", 1, "port 2049: NFS is never load-balanced"),
         ("setport_weight --start-port 80 -w 7", 1, "node 7"),
         ("setport_weight --start-port http", 2, "expected a number"),
         ("ssi-service drain", 2, "drain: expected a node or a set of nodes alone"),

@@ -59,7 +59,7 @@ def kernel(tmp_path: Path) -> Modules:
         ("virtio_net", {"virtio_mmio": "virtio controller, for virtio_net"}),
         ("mana", {"pci_hyperv": "PCI on Hyper-V, for mana"}),
         ("pci_hyperv_intf", {"pci_hyperv": "PCI on Hyper-V, for pci_hyperv_intf"}),
-        ("ipmi_msghandler", {"ipmi_si": "interface to the management board"}),  # ipmi_watchdog needs it
+        ("ipmi_msghandler", {"ipmi_si": "interface to the BMC"}),  # ipmi_watchdog needs it
         ("scsi_mod", {"sd_mod": "disks of a SCSI, SATA or USB controller"}),
         ("xircom_cb", {"yenta_socket": "pcmcia controller, for xircom_cb"}),
         ("tulip", {}),  # Microsoft sold such cards for any machine

@@ -38,10 +38,10 @@ def test_the_service_address_and_the_card_are_looked_at(cluster: Cluster) -> Non
     assert list(health.address_problems(cluster, [("eth1", own), ("eth1", service)])) == []
     lost, renamed = health.address_problems(cluster, [("enp3s0", own), ("eth2", service)])
     assert str(lost) == (
-        "critical: addresses: the service address 10.0.0.254 is not on the interconnect's card"
+        "critical: addresses: the service address 10.0.0.254 is not on the interconnect interface"
         " (systemctl restart openssi-service-address)"
     )
-    assert (renamed.critical, renamed.text) == (False, "the interconnect's card is enp3s0, not eth1")
+    assert (renamed.critical, renamed.text) == (False, "the interconnect interface is enp3s0, not eth1")
 
 
 def test_a_unit_that_does_not_run_is_named() -> None:
@@ -65,8 +65,8 @@ def test_a_path_that_leads_no_node_to_its_own_is_named(cluster: Cluster) -> None
     (cluster.root / "etc/nodename").unlink()
     (cluster.root / "etc/nodename").mkdir()
     assert {problem.text: problem.remedy for problem in health.link_problems(cluster)} == {
-        "/etc/hostname does not lead each node to its own": "ln -s /cluster/self/etc/hostname /etc/hostname",
-        "/etc/nodename does not lead each node to its own": "mklocalfile /etc/nodename",
+        "/etc/hostname does not resolve to each node's own copy": "ln -s /cluster/self/etc/hostname /etc/hostname",
+        "/etc/nodename does not resolve to each node's own copy": "mklocalfile /etc/nodename",
     }
 
 

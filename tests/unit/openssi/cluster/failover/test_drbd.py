@@ -110,9 +110,9 @@ def test_a_running_cluster_gives_the_other_copy_another_disk_and_leaves_the_serv
     assert {line.split()[0] for line in asked if "mirror-disks" in line} == {"2"}
     # After a split brain the served copy waits for no other one.
     assert asked[-1] == "1 /usr/lib/openssi/in-layer /lib/failover/mirror reconnect 1"
-    with pytest.raises(Error, match="node 1 has a copy already"):
+    with pytest.raises(Error, match="node 1 already has a replica"):
         drbd.find_copies(cluster, settings, ["1:/dev/sdc1:/dev/sdc2"])
-    with pytest.raises(Error, match="on a shared disk"):
+    with pytest.raises(Error, match="on shared storage"):
         drbd.find_copies(cluster, SHARED, BOTH)
 
 
@@ -196,7 +196,7 @@ def test_a_running_cluster_fills_only_the_copy_that_is_named_and_keeps_the_order
         ]
     lines = failover_settings.engine_files(cluster, settings, HA_DATA / "templates")["etc/failover.mirror"]
     assert lines.replace("PARTUUID=", "") == "1 10.0.0.1 61-01 61-02 64-01 64-02\n2 10.0.0.2 67-01 67-02 66-01 66-02\n"
-    with pytest.raises(Error, match="/srv cannot get its first copies while"):
+    with pytest.raises(Error, match="/srv cannot get its first replicas while"):
         drbd.find_copies(cluster, without, FURTHER[1:])
 
 
@@ -208,12 +208,12 @@ def test_a_running_cluster_fills_only_the_copy_that_is_named_and_keeps_the_order
         (["1:/dev/sda1", BOTH[1]], "ssi-failover convert"),
         (["3:/dev/sda1", BOTH[1]], "one for node 1"),
         ([BOTH[0]], "expected 2 of them"),
-        ([BOTH[0], BOTH[0]], "node 1 has a copy already"),
+        ([BOTH[0], BOTH[0]], "node 1 already has a replica"),
         (["venus:/dev/sda1:/dev/sda2", BOTH[0]], "venus"),
         (FURTHER, "^--copy: expected two nodes, each with the root"),
         ([*BOTH, FURTHER[0]], "expected 2 of them for /srv"),
         ([*BOTH, FURTHER[0], "/srv=3:/dev/sde1:/dev/sde2"], "expected two nodes"),
-        ([*BOTH, FURTHER[0], "/srv=2:/dev/sde1"], "only the root can have internal metadata"),
+        ([*BOTH, FURTHER[0], "/srv=2:/dev/sde1"], "only the root filesystem can have internal metadata"),
         ([*BOTH, FURTHER[0], "/srv=2:/dev/sde1:/dev/sdb2"], "node 2: PARTUUID=62-02 is named twice"),
         (["/home=1:/dev/sde1:/dev/sde2"], "expected a line for /home"),
     ],
@@ -245,7 +245,7 @@ def test_only_the_nodes_with_a_copy_can_serve_the_root(cluster: Cluster, asked: 
     assert 'name="device" value="/dev/drbd0"' in texts["etc/failover.cib"]
     nodes.add_node(cluster.root, NodeRequest(4, "52:54:00:00:00:04", "10.0.0.4", "P", "venus", failover=True))
     clusters.give_boot_devices(cluster.root)
-    with pytest.raises(Error, match="expected those two that have a copy"):
+    with pytest.raises(Error, match="expected the two that have a DRBD replica"):
         failover_settings.list_members(configuration.load_cluster(cluster.root), settings)
 
 
@@ -315,5 +315,5 @@ def test_an_old_copy_does_not_pass_for_the_shared_disk(cluster: Cluster, monkeyp
         enable.require_shared_disk(cluster.nodes, SHARED.device)
     for copy in (b'PARTUUID="62-01" WWN=""\n', b'PARTUUID="61-01" WWN="0x5002"\n', b'PARTUUID="" WWN=""\n'):
         partitions[2] = copy
-        with pytest.raises(Error, match=r"node 1, 2: .* one is an old copy.*README.drbd"):
+        with pytest.raises(Error, match=r"node 1, 2: .* one is a stale copy.*README.drbd"):
             enable.require_shared_disk(cluster.nodes, SHARED.device)

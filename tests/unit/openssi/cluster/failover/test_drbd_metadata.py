@@ -74,7 +74,7 @@ def test_a_root_that_cannot_shrink_is_refused(
 @pytest.mark.parametrize("sign", [failover_settings.SETTINGS, "run/ssi/failover"])
 def test_the_filesystem_never_grows_over_metadata_that_are_needed(tmp_path: Path, sign: str) -> None:
     files.write_file(tmp_path / sign, 'device = "UUID=0e"\n')
-    with pytest.raises(Error, match="root failover is on"):
+    with pytest.raises(Error, match="root failover is enabled"):
         unconvert_root(tmp_path, print, dry=False)
 
 

@@ -133,7 +133,7 @@ def test_a_member_boots_the_image_with_the_engine_and_the_key_and_no_other_node_
 def test_the_members_image_follows_the_lists_and_settings_of_all_images(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(enable, "_pack_layer", lambda *_: b"the HA layer")
+    monkeypatch.setattr(enable, "_pack_layer", lambda *_: b"the HA runtime")
     files = {
         "usr/share/openssi/failover/modules": "nfsd\n",
         "etc/mkinitrd/modules": "e1000\n",
@@ -150,7 +150,7 @@ def test_the_members_image_follows_the_lists_and_settings_of_all_images(
     assert [driver.name for driver in read_driver_list(own / "modules")] == ["e1000", "r8169", "nfsd", "softdog"]
     settings = read_image_settings(own)
     assert settings.compress == "xz"
-    assert [Path(name).read_bytes() for name in settings.overlays] == [b"more", b"the HA layer"]
+    assert [Path(name).read_bytes() for name in settings.overlays] == [b"more", b"the HA runtime"]
 
 
 def test_filesystems_that_are_not_moved_with_the_root_are_named(cluster: Cluster) -> None:
@@ -219,10 +219,10 @@ def test_the_engine_s_report_says_who_is_there_and_who_serves() -> None:
     ("state", "says"),
     [
         (b'"power-1" role="Started" failed="false"', []),
-        (b'"power-2" role="Stopped" failed="false"', ["the management board of node 2 does not answer the engine"]),
-        (b'"power-3" role="Started" failed="true"', ["the management board of node 3 does not answer the engine"]),
+        (b'"power-2" role="Stopped" failed="false"', ["the BMC of node 2 does not answer Pacemaker"]),
+        (b'"power-3" role="Started" failed="true"', ["the BMC of node 3 does not answer Pacemaker"]),
         (b'"disk" role="Started" failed="false"', []),
-        (b'"disk" role="Stopped" failed="false"', ["the engine cannot reserve the root's disk"]),
+        (b'"disk" role="Stopped" failed="false"', ["Pacemaker cannot reserve the root disk"]),
     ],
 )
 def test_a_means_of_fencing_that_the_engine_cannot_use_is_named(state: bytes, says: list[str]) -> None:
@@ -248,11 +248,11 @@ def test_the_end_of_the_engine_goes_on_where_one_member_does_not_answer(monkeypa
         "run_on_nodes",
         lambda numbers, *_, **__: [NodeResult(number, int(number == 2), b"") for number in sorted(numbers)],
     )
-    assert pacemaker.end_takeovers([1, 2, 5]) == ["node 2: the HA engine does not stop: exit status 1"]
+    assert pacemaker.end_takeovers([1, 2, 5]) == ["node 2: the HA stack does not stop: exit status 1"]
 
 
 def test_a_node_that_root_failover_needs_is_not_removed(cluster: Cluster) -> None:
     (cluster.root / failover_settings.SETTINGS).write_text(FailoverSettings(DISK, (3,)).text)
-    with pytest.raises(Error, match=r"node 3: a member of root failover"):
+    with pytest.raises(Error, match=r"node 3: is an HA node"):
         nodes.remove_node(cluster.root, 3)
     assert configuration.load_cluster(cluster.root).node(3)

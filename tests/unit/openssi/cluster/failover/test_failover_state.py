@@ -19,9 +19,9 @@ from openssi.cluster.membership import serf
 from openssi.cluster.remote import remote_commands
 from openssi.core import files, run
 
-MAINTENANCE = "the engine is in maintenance mode and takes nothing over: repeat ssi-shutdown if that was interrupted"
-FENCING = "the engine is fencing node 2: if that is back already, it restarts once more"
-LAST = "2 of 3 vote: the next failure stops the cluster"
+MAINTENANCE = "Pacemaker is in maintenance mode and will not fail over: repeat ssi-shutdown if that was interrupted"
+FENCING = "Pacemaker is fencing node 2: if it is already back, it will restart again"
+LAST = "2 of 3 votes: the next failure loses quorum and stops the cluster"
 NO_SUCCESSOR = "no other node can take the root now"
 BAN = '<ban id="cli-ban-root-on-node2" resource="root" node="node2"/>'
 UNMANAGED = '<resource id="root" managed="false"/>'
@@ -74,13 +74,13 @@ def check(root: Path) -> list[str]:
         (Engine(device=""), []),
         (Engine(device="A,NV,NMW"), ["the witness does not vote", LAST]),
         (Engine(device="NA,NV,NMW"), ["the witness does not vote", LAST]),
-        (Engine(second=""), ["the engine does not run on node 2", NO_SUCCESSOR, LAST]),
+        (Engine(second=""), ["the HA stack is not running on node 2", NO_SUCCESSOR, LAST]),
         (Engine(second='online="true" standby="true"'), [NO_SUCCESSOR]),
         (Engine(second='online="true" maintenance="true"'), [NO_SUCCESSOR]),
         (Engine(more=BAN), [NO_SUCCESSOR]),
         (Engine(more='<ban id="power-2-elsewhere" resource="power-2" node="node2"/>'), []),
         (Engine(more=UNMANAGED), [MAINTENANCE]),
-        (Engine(more='<resource id="disk" role="Stopped"/>'), ["the engine cannot reserve the root's disk"]),
+        (Engine(more='<resource id="disk" role="Stopped"/>'), ["Pacemaker cannot reserve the root disk"]),
         (Engine(more='<summary><cluster_options maintenance-mode="true"/></summary>'), [MAINTENANCE]),
         (Engine(more='<fence_event target="node2" status="pending"/>'), [FENCING]),
         (Engine(more='<fence_event target="node2" status="success"/>'), []),

@@ -32,7 +32,7 @@ def test_a_filesystem_moves_with_the_root_and_is_exported_by_each_server(cluster
     text = moved_filesystems.format_list(moved)
     assert text.splitlines()[1:] == ["UUID=d /srv ext4 rw,noatime,errors=remount-ro,nosuid 0 0"]
     (warning,) = enable.list_lost_mounts(cluster)
-    assert "/srv: nosuid: without effect" in warning
+    assert "/srv: nosuid: no effect" in warning
     for server in (1, 2):
         assert fstab.exported_mount_points(LINE, server) == ["/srv"]
     assert fstab.exported_mount_points(LINE.replace("chard,", ""), 2) == []

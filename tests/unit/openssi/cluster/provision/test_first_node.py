@@ -195,7 +195,7 @@ def test_running_it_again_repairs_damaged_settings(tmp_path: Path) -> None:
             {"interconnect": "eth1,52:54:00:00:00:01,10.9.0.1/24"},
             "node 2 (earth) has 10.0.0.2, which is not in 10.9.0.0/24",
         ),
-        ({"interconnect": "eth1,52:54:00:00:00:01,10.0.0.2/24"}, "card eth1 10.0.0.2: node 2 (earth) has it"),
+        ({"interconnect": "eth1,52:54:00:00:00:01,10.0.0.2/24"}, "interface eth1 10.0.0.2: node 2 (earth) has it"),
     ],
 )
 def test_run_again_it_takes_nothing_from_another_node(tmp_path: Path, change: dict[str, str], complaint: str) -> None:

@@ -213,7 +213,7 @@ def test_the_init_nodes_card_is_not_changed_in_the_table_alone(tmp_path: Path) -
     root = make_cluster(tmp_path)
     own = configuration.load_cluster(root).node(1)
     for change in ({"ip": "10.0.0.7"}, {"mac": "52:54:00:00:00:77"}):
-        with pytest.raises(Error, match=r"address and MAC must be those of its card: .*then run ssi-create again"):
+        with pytest.raises(Error, match=r"address and MAC must be those of its NIC: .*then run ssi-create again"):
             nodes.change_node(root, own, node_requests.replace_node_fields(own, **change))
     assert configuration.load_cluster(root).node(1) == own
     nodes.change_node(root, own, node_requests.replace_node_fields(own, protocol="E"))
