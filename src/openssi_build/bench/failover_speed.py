@@ -48,10 +48,10 @@ class _Profile:
 PROFILES = (
     _Profile("power cut"),
     _Profile("power cut, token-ms = 1000, watchdog-s = 3", token_ms=1000, watchdog_s=3),
-    _Profile("power cut, a management board", board=True),
-    _Profile("power cut, a reserved disk", reserve_disk=True),
-    _Profile("power cut, copies of the root", copies=mirrored_disks.COPIES),
-    _Profile("power cut, two nodes and a witness outside", witness_host=HOST),
+    _Profile("power cut, BMC fencing", board=True),
+    _Profile("power cut, SCSI-3 reservations", reserve_disk=True),
+    _Profile("power cut, DRBD", copies=mirrored_disks.COPIES),
+    _Profile("power cut, two nodes and a quorum device", witness_host=HOST),
 )
 
 
@@ -102,15 +102,15 @@ def _measure(project: Project, debian: Chroot, profile: _Profile, directory: Pat
     rows = []
     if profile is PROFILES[0]:
         rows += [
-            BenchRow.alone("image of the layer", (directory / "layer.img").stat().st_size / 1e6, "MB"),
-            BenchRow.alone("memory of the layer, server", _read_memory(lab, server), "MB"),
-            BenchRow.alone("memory of the layer, witness", _read_memory(lab, 3), "MB"),
+            BenchRow.alone("image of the HA runtime", (directory / "layer.img").stat().st_size / 1e6, "MB"),
+            BenchRow.alone("memory of the HA runtime, server", _read_memory(lab, server), "MB"),
+            BenchRow.alone("memory of the HA runtime, witness", _read_memory(lab, 3), "MB"),
             BenchRow.alone("move: programs wait", _move(members, server), "s"),
             BenchRow.alone("power-off: programs wait", _switch_off(members, 3 - server), "s"),
         ]
     served, more = _cut(members, server)
     if qnetd:
-        rows.append(BenchRow.alone("memory of a witness outside", qnetd.read_memory(), "MB"))
+        rows.append(BenchRow.alone("memory of a quorum device", qnetd.read_memory(), "MB"))
     return [
         *rows,
         BenchRow.alone(f"{profile.name}: served again", served, "s"),
