@@ -33,7 +33,7 @@ _SLOW = {"kvm": 1, "tcg": 4}  # how much longer a guest takes than it does nativ
 _TITLE = "A trial cluster, recorded"
 _INTRODUCTION = """\
 Input and output of the consoles of virtual machines while `{command}` made a cluster by the steps of
-[INSTALL](INSTALL.md), recorded by that command. A heading shows the minutes and seconds since the first machine was switched on.
+[INSTALL](INSTALL.md), recorded by that command. A heading shows the minutes and seconds since the first machine was powered on.
 {meaning} The middle of long output is left out: `[… 17 lines …]`. Nothing else is changed."""
 _MEANING = {
     "kvm": "The machines ran at native speed.",

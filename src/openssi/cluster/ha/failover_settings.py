@@ -130,7 +130,7 @@ class FailoverSettings:
             f'device = "{self.device}"  # the root\n'
             f"witnesses = {list(self.witnesses)}  # nodes that vote, but can't serve the root\n"
             f'witness-host = "{self.witness_host}"  # a quorum device outside the cluster\n'
-            f"token-ms = {self.token_ms}  # a node that is silent this long is declared dead\n"
+            f"token-ms = {self.token_ms}  # a node that is silent 2.2 times this long is declared dead\n"
             f"watchdog-s = {self.watchdog_s}  # a node resets this long after losing quorum\n"
             f"reserve-disk = {str(self.reserve_disk).lower()}  # fence by SCSI-3 reservations: see ha-fencing in the manual\n"
         ) + "".join(copy.text for copy in self.copies)
