@@ -42,7 +42,7 @@ class SignedRepository(SmallRepository):
     def __init__(self, base: Path, signer: release.ReleaseSigner | None = None) -> None:
         super().__init__(base, signer or EphemeralSigner(base / "gpg"))
         self.settings = settings.RepositorySettings(packages=("*",))
-        self.date = int(time.time())
+        self.date = int(time.time()) - 600  # each publish adds a second, and apt 3 refuses a signature of the future
         self.keyring = base / "keyring.gpg"
         self.keyring.write_bytes(self.signer.public_keys())
 
