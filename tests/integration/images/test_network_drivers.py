@@ -115,7 +115,7 @@ def _when(name: str, image: dict[str, str], table: TableOfAliases) -> str:
     if table.buses(name) & AT_POWER_ON:
         return "at the start"
     makers = {maker for bus in table.buses(name) for maker in MAKERS.get(bus, ()) if maker in image}
-    return f"after {_words(makers)}" if makers else "after the card's driver"
+    return f"after {_words(makers)}" if makers else "after the NIC's driver"
 
 
 def _words(names: Iterable[str]) -> str:
