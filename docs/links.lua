@@ -12,7 +12,7 @@ function Link(link)
   end
   -- The text form names the file, unless the words of the link do.
   local words = pandoc.utils.stringify(link.content):gsub("%((%d)%)$", ".%1")
-  if words:lower() ~= name:lower() then
+  if pandoc.text.lower(words) ~= pandoc.text.lower(name) then -- Lua's own follows the locale
     link.content:insert(pandoc.Str(" (see " .. name .. ")"))
   end
   return link.content
