@@ -16,7 +16,7 @@ mount -t tmpfs tmpfs run
 mkdir run/ssi
 echo 1 >run/ssi/nodenum
 cp /nodes/shared/cluster/etc/cluster.toml cluster/etc/
-cp /cvip/systemd/openssi-nfs.service etc/systemd/system/
+cp /cvip/usr/lib/systemd/system/openssi-nfs.service etc/systemd/system/
 cp -r /openssi-nfs.service.d etc/systemd/system/
 # On a busy host a start or a reload takes longer than systemd's 90 s; the test has a limit of its own.
 printf '[Unit]\nDefaultDependencies=no\n[Service]\nTimeoutStartSec=infinity\nStandardOutput=append:/nfs.log\nStandardError=inherit\n' \
