@@ -9,7 +9,8 @@ mount_shared_root() {
     load nfsv4
     printf %s "ssi-node$ssi_node" >/sys/module/nfs/parameters/nfs4_unique_id
     options="vers=4.2,addr=$ssi_server,clientaddr=${address%/*},hard,proto=tcp,timeo=50,retrans=2"
-    options="$options,lookupcache=positive${ssi_opts:+,$ssi_opts}"
+    # A name that another node has given to another file is stale as long as its directory is cached: by default up to a minute.
+    options="$options,lookupcache=positive,acdirmin=2,acdirmax=2${ssi_opts:+,$ssi_opts}"
     say "mounting $ssi_server:/ as node $ssi_node"
     advice="is the init node up, does it export the root to this address?"
     if [ -e /run/ssi/failover ]; then
