@@ -47,7 +47,8 @@ def main(argv: Sequence[str]) -> int:
     default = [number for number, word in view.states.items() if whole or word == UP]
     selection = node_sets.choose_nodes(view.cluster, options.nodes, options.exclude, default)
     if options.json:
-        print(json.dumps({"name": view.cluster.name, "nodes": [node_record(view, number) for number in selection]}))
+        records = [node_record(view, number) | _silence(view, number) for number in selection]
+        print(json.dumps({"name": view.cluster.name, "nodes": records}))
     elif options.verbose:
         print("\n".join(node_listing(view, selection)))
     else:
@@ -67,6 +68,10 @@ def node_record(view: ClusterView, number: int) -> dict[str, object]:
     }
 
 
+def _silence(view: ClusterView, number: int) -> dict[str, object]:
+    return {"silent_s": view.silent[number]} if number in view.silent else {}
+
+
 def node_listing(view: ClusterView, numbers: Sequence[int]) -> list[str]:
     """Return the lines of ``cluster -v`` for the nodes ``numbers``, columns aligned."""
     rows = [[str(value) for value in node_record(view, number).values()] for number in numbers]
@@ -74,7 +79,8 @@ def node_listing(view: ClusterView, numbers: Sequence[int]) -> list[str]:
     widths = [max(len(row[column]) for row in rows) for column in range(5)] if rows else []
     return [
         " ".join([row[0].rjust(widths[0]), *(c.ljust(w) for c, w in zip(row[1:], widths[1:], strict=True))]).rstrip()
-        for row in rows
+        + (f" (silent for {view.silent[number]} s: root not responding?)" if number in view.silent else "")
+        for number, row in zip(numbers, rows, strict=True)
     ]
 
 

@@ -37,6 +37,7 @@ def main(argv: Sequence[str]) -> int:
     root = root_directory()
     number = configuration.require_node_number(root)
     cluster = configuration.load_cluster(root)
+    files.write_file(root / load_figures.STARTED, "", durable=False)
     ended = Event()
     reader = ThreadPoolExecutor(1)
     try:
@@ -66,7 +67,7 @@ def await_next_table(cluster: Cluster, ended: Event) -> Cluster:
 
 def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, until: Callable[[], bool]) -> None:
     """Send this node's load each two seconds and receive those of the others, ``until`` that returns True."""
-    last_loads = load_figures.read_loads(root)
+    last_loads = load_figures.read_last_loads(root)
     while not until():
         due = time.monotonic() + load_figures.PERIOD_S
         own_load = load_figures.measure_load(root, number)
@@ -77,8 +78,6 @@ def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, until: 
             if not select.select([datagrams], [], [], 0)[0]:
                 break
             _receive(datagrams, last_loads)
-        fresh = time.time() - load_figures.STALE_S
-        last_loads = {key: load for key, load in last_loads.items() if load.when >= fresh}
         files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
         while (rest := due - time.monotonic()) > 0 and select.select([datagrams], [], [], rest)[0]:
             _receive(datagrams, last_loads)

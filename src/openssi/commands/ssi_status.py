@@ -151,6 +151,11 @@ def _node_lines(root: Path, view: ClusterView) -> list[str]:
             last = next((transition for transition in reversed(view.history) if transition.node == number), None)
             since = f" since {last.when}: {last.cause}" if last else ""
             problems.append(f"node {number} is DOWN{since} (power it on, or remove it: ssi-rmnode {number})")
+        elif number in view.silent:
+            problems.append(
+                f"node {number} is UP but has sent no load for {view.silent[number]} s: its root is not responding,"
+                " or openssi-loads has stopped there (see troubleshooting in the manual)"
+            )
         elif state in LIVING and load is None:
             problems.append(
                 f"node {number} is {state} but sends no load (onnode {number} systemctl status openssi-loads)"
@@ -260,7 +265,7 @@ def _line(view: ClusterView, number: int, load: Load | None, colour: bool) -> st
         word = f"\033[{_COLOURS[state]}m{word}\033[0m"
     head = f"{number:>4}{star} {view.cluster.name_of(number):<17} {word}"
     if load is None:
-        return head.rstrip()
+        return f"{head} root not responding?" if number in view.silent else head.rstrip()
     used = load.memory_mib - load.free_mib
     memory = f"{used}/{load.memory_mib} MiB"
     return f"{head} {load.level:>5}  {load.cpus:>4}  {memory:<17} {format_duration(load.uptime_s):<9} {load.kernel}"

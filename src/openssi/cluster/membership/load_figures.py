@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 FILE = "run/ssi/loads.json"
+STARTED = "run/ssi/loads-started"  # its time is that at which this node began to listen
 OUTDATED = "run/ssi/outdated"  # number of processes
 PERIOD_S = 2.0
 STALE_S = 8.0  # four datagrams lost
@@ -152,6 +153,11 @@ def read_loads(root: Path, now: float | None = None) -> dict[int, Load]:
         return {}
     limit = (time.time() if now is None else now) - STALE_S
     return {load["number"]: _make_load(load) for load in loads if load["when"] >= limit}
+
+
+def read_last_loads(root: Path) -> dict[int, Load]:
+    """Return the last load that each node has sent, however old it is."""
+    return read_loads(root, now=0.0)
 
 
 def least_loaded_node(loads: Mapping[int, Load]) -> int | None:
