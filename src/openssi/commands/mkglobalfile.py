@@ -7,6 +7,7 @@ from pathlib import Path
 
 from openssi.cluster.cdsl import cdsl
 from openssi.cluster.config import configuration
+from openssi.cluster.state import open_files
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
@@ -16,6 +17,7 @@ def _parser() -> Parser:
     parser = make_parser("mkglobalfile", "Undo mklocalfile: one file or directory for all nodes.", writes=True)
     parser.add_argument("-n", "--node", metavar="NODE", help="keep the copy of this node (default: this one)")
     parser.add_argument("-f", "--force", action="store_true", help="drop the copies of other nodes that differ")
+    parser.add_argument("--even-if-used", action="store_true", help="go on though processes have it open")
     parser.add_argument("path", metavar="PATH", nargs="+", type=Path, help="a path of which each node has its own copy")
     return parser
 
@@ -32,6 +34,8 @@ def main(argv: Sequence[str]) -> int:
             print(f"~ {absolute} (the copy of node {number})")
             print("\n".join(f"- /{copy.relative_to(root)}" for copy in copies.values()))
             continue
+        if not options.even_if_used and cdsl.is_cdsl(root, absolute):
+            open_files.require_unused(root, [absolute], "stop them first; or --even-if-used")
         cdsl.make_path_global(root, absolute, number, force=options.force)
         print(f"{absolute}: all nodes share that of node {number} now")
     return 0

@@ -7,14 +7,16 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from openssi.cluster.cdsl import cdsl
 from openssi.cluster.config import configuration, services
 from openssi.cluster.ha import failover_settings
 from openssi.cluster.membership import node_sets, serf
 from openssi.cluster.provision import dry_runs
 from openssi.cluster.remote import parallel_commands, remote_commands
+from openssi.cluster.state import open_files, service_state, splitting
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
-from openssi.core import run
+from openssi.core import prompt, run
 from openssi.core.errors import Error
 from openssi.core.text.unified_diff import text_difference
 from openssi.cvip import port_weights
@@ -32,6 +34,11 @@ def _parser() -> Parser:
         writes=True,
     )
     parser.add_argument("--now", action="store_true", help="start or stop the unit on the nodes at once")
+    state = parser.add_mutually_exclusive_group()
+    state.add_argument(
+        "--split-state", action="store_true", help="give each node its own copy of what the unit writes, without asking"
+    )
+    state.add_argument("--share-state", action="store_true", help="leave what the unit writes shared, without asking")
     parser.add_argument(
         "-x", "--exclude", metavar="NODE", action="append", default=[],
         help="with set, drain and undrain: not these nodes; may be repeated",
@@ -53,6 +60,10 @@ def main(argv: Sequence[str]) -> int:
     root = root_directory()
     if options.exclude and (options.action in ("list", "reset") or options.scope in ("init", "once", "none")):
         parser.error("--exclude: expected drain, undrain, or set with every or with nodes")
+    if (options.split_state or options.share_state) and (
+        options.action != "set" or options.scope in ("init", "once", "none")
+    ):
+        parser.error("--split-state, --share-state: expected set with every or with nodes")
     if options.action == "list":
         if options.scope is not None or options.now:
             parser.error("list: expected at most a UNIT, and no --now")
@@ -67,10 +78,15 @@ def main(argv: Sequence[str]) -> int:
         parser.error(f"{options.action}: expected UNIT{' and its scope' if options.action == 'set' else ' alone'}")
     name = services.check_unit(options.unit)
     scope = _scope(root, options.scope, options.exclude) if options.action == "set" else None
+    places = [] if options.share_state else _find_shared_state(root, name, scope)
     if options.dry_run:
         _print_difference(root, name, scope, now=options.now)
+        for place in places:
+            print(f"~ {place} (a copy for each node{'' if options.split_state else ', with --split-state'})")
         _warn_of_missing_unit(root, name, scope)
         return 0
+    if places and (options.split_state or _ask_to_split(name, places)):
+        splitting.split_service_state(root, name, places, print)
     with configuration.lock_cluster(root):
         services.change_rule(root, name, scope)
     rule = services.load_services(root).get(name)
@@ -81,6 +97,25 @@ def main(argv: Sequence[str]) -> int:
     print("The nodes follow when they boot next; with --now at once.")
     _warn_of_running_unit(root, name, rule)
     return 0
+
+
+def _find_shared_state(root: Path, name: str, scope: str | None) -> list[Path]:
+    """Return what the instances of the unit would write together under ``scope``; Error if the rules are faulty."""
+    if not scope or not (scope == "every" or ":" in scope) or not cdsl.list_node_numbers(root):
+        return []
+    services.load_services(root)  # before anything is stopped
+    return service_state.find_shared_state(root, name, open_files.collect_open_files(root)[0])
+
+
+def _ask_to_split(name: str, places: Sequence[Path]) -> bool:
+    """Return the administrator's answer; without a terminal warn and return False."""
+    listing = ", ".join(open_files.printable(str(place)) for place in places)
+    danger = f"{name} writes {listing}, which all nodes share: its instances overwrite each other's files"
+    if not prompt.at_console():
+        print_warning(f"{danger} (--split-state gives each node its own copy; --share-state ends this warning)")
+        return False
+    print(f"{danger}.")
+    return prompt.Console().yes("Stop it for a moment, and give each node its own copy?", default=True)
 
 
 def _drain_nodes(root: Path, text: str, excluded: Sequence[str], *, drained: bool, dry_run: bool) -> int:

@@ -104,6 +104,15 @@ def plan_local_copies(root: Path, path: Path) -> dict[int, Path]:
     return _copies(root, path)
 
 
+def is_shared_path(root: Path, path: Path) -> bool:
+    """Return True if all nodes share the absolute ``path``, which need not exist, and each could have its own instead."""
+    try:
+        _checked_place(root, path)
+    except Error:
+        return False
+    return not is_cdsl(root, path)
+
+
 def _require_nodes(root: Path) -> None:
     if not list_node_numbers(root):
         raise Error("/cluster: no node here", hint="run ssi-create")

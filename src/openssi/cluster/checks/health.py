@@ -13,7 +13,7 @@ from pathlib import Path
 
 from openssi.cluster.boot import boot_services, localboot
 from openssi.cluster.cdsl import cdsl, link_repair
-from openssi.cluster.checks import failover_checks
+from openssi.cluster.checks import failover_checks, shared_root
 from openssi.cluster.config import configuration, fstab, interfaces
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.etc import derived_files
@@ -137,6 +137,7 @@ def _check_units(cluster: Cluster) -> Iterator[Problem]:
         unit = line.split()[0] if line.split() else ""
         if unit and unit not in UNITS:
             yield Problem("units", f"{unit} has failed", f"systemctl status {unit}")
+    yield from (Problem("units", *problem) for problem in shared_root.list_failed_units(cluster.root))
 
 
 def unit_problems(text: str) -> Iterator[Problem]:
@@ -403,6 +404,8 @@ _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
     "ports": _check_ports,
     "mounts": _check_mounts,
     "locks": _check_locks,
+    "state": lambda cluster: (Problem("state", *one) for one in shared_root.list_shared_writes(cluster.root)),
+    "acls": lambda cluster: (Problem("acls", *one) for one in shared_root.list_fragile_acls(cluster.root)),
     "space": _check_space,
     "journals": _check_journals,
     "apparmor": _check_denials,

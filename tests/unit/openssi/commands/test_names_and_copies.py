@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 from support.cluster.commands import invoke
 
-from openssi.cluster.config import configuration
-from openssi.cluster.membership import node_sets
 from openssi.cluster.remote import parallel_commands
+from openssi.cluster.state import open_files
 from openssi.commands import clustername, clusternode_num, mkglobalfile, mklocalfile
 
 
@@ -60,8 +59,7 @@ def test_a_file_is_made_local_and_global_by_the_commands(
 
 def test_the_nodes_watch_a_directory_from_its_first_link_on(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     called = []
-    monkeypatch.setattr(configuration, "load_cluster", lambda _: None)
-    monkeypatch.setattr(node_sets, "living_nodes", lambda _: [3, 5])
+    monkeypatch.setattr(open_files, "list_other_nodes", lambda _: [5])
     monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda *words, **_: called.append(words))
     for path in ("cluster/node3", "run/ssi", "etc/new"):
         (tree / path).mkdir(parents=True)

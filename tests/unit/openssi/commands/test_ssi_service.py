@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from support.cluster.commands import invoke, run_command
 
+from openssi.cluster.config import configuration, services
 from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.commands import ssi_service
@@ -122,3 +123,47 @@ def test_a_node_that_does_not_exist_is_refused(
 ) -> None:
     assert run_command("ssi-service", ["set", "nginx", scope], monkeypatch) == 1
     assert "99: not in /etc/clustertab" in capsys.readouterr().err
+
+
+@pytest.fixture
+def database(cluster_tree: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """db.service has state, and runs on node 1; the list gets each stop and start, and whether the state is split by then."""
+    (cluster_tree / "usr/lib/systemd/system/db.service").write_text("[Service]\nStateDirectory=db\n")
+    steps: list[str] = []
+
+    def run_on_nodes(numbers: Iterable[int], argv: list[str], **_: object) -> list[NodeResult]:
+        if argv[1] in ("stop", "start"):
+            steps.append(
+                f"{argv[1]} {list(numbers)} {'var/lib/db' in configuration.list_own_directories(cluster_tree)}"
+            )
+        return [NodeResult(number, 0, b"active\n" if number == 1 else b"inactive\n") for number in numbers]
+
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", run_on_nodes)
+    return steps
+
+
+def test_state_is_split_while_the_service_is_stopped(database, cluster_tree, monkeypatch):
+    assert invoke(monkeypatch, ssi_service, "set", "db", "every", "--split-state") == 0
+    assert database == ["stop [1] False", "start [1] True"]
+    assert (cluster_tree / "cluster/node2/var/lib/db").is_dir()
+
+
+def test_state_that_another_process_uses_stays_and_the_service_starts_again(
+    database, cluster_tree, monkeypatch, capsys
+):
+    (cluster_tree / "proc/7/fd").mkdir(parents=True)
+    (cluster_tree / "proc/7/cwd").symlink_to("/var/lib/db")
+    for name in ("comm", "cgroup"):
+        (cluster_tree / "proc/7" / name).write_text("backup\n")
+    assert invoke(monkeypatch, ssi_service, "set", "db", "every", "--split-state") == 1
+    assert "in use by backup (7) on node 1" in capsys.readouterr().err
+    assert database == ["stop [1] False", "start [1] False"]
+    assert "db.service" not in services.load_services(cluster_tree)
+
+
+@pytest.mark.parametrize(("words", "warns"), [(["every"], True), (["every", "--share-state"], False), (["2"], False)])
+def test_a_script_is_warned_of_shared_state_and_goes_on(database, cluster_tree, monkeypatch, capsys, words, warns):
+    assert invoke(monkeypatch, ssi_service, "set", "db", *words) == 0
+    assert ("writes /var/lib/db, which all nodes share" in capsys.readouterr().err) == warns
+    assert database == []
+    assert services.load_services(cluster_tree)["db.service"].scope == words[0]
