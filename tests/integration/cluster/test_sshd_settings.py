@@ -28,10 +28,10 @@ def key(tmp_path: Path) -> Path:
 
 
 def _planned(root: Path) -> str:
-    """Return sshd_config with our settings, but for the one that sshd does not know on a Debian 12."""
+    """Return sshd_config with our settings, but for those that sshd does not know on a Debian 12."""
     ours = first_node_plan.sshd_text(root, "10.0.0.0/24")
     if "persourcepenalties" not in health.sshd_settings("10.0.0.2", f"HostKey {root}/key\n"):
-        ours = ours.replace("PerSourcePenaltyExemptList", "#")
+        ours = ours.replace("PerSourcePenaltyExemptList", "#").replace("PAMServiceName", "#")
     return preflight.planned_sshd_config(root, ours)
 
 

@@ -86,13 +86,15 @@ def plan_first_node(root: Path, answers: CheckedAnswers, journal: Journal) -> li
 
 
 def plan_upgrade(cluster: Cluster) -> list[Change]:
-    """Return the changes that give a cluster of the first release what ssi-create writes now; none for a later one.
+    """Return the changes that give a cluster of an earlier release what ssi-create writes now.
 
-    That release is known by its settings of sshd, which change last: an interrupted upgrade goes on.
+    A release is known by its settings of sshd, which change last: an interrupted upgrade goes on.
     """
     sshd = files.read_text_or_empty(cluster.root / SSHD)
-    if not sshd or re.search("MaxSessions|PerSourcePenaltyExemptList", sshd):
+    if not sshd or "PAMServiceName" in sshd:
         return []
+    if re.search("MaxSessions|PerSourcePenaltyExemptList", sshd):
+        return [FileChange(SSHD, sshd_text(cluster.root, str(cluster.interconnect)))]
     return [*_sought_places(cluster.root), *_daemon_settings(cluster)]
 
 
@@ -318,6 +320,8 @@ def sshd_text(root: Path, network: str) -> str:
         "  IgnoreRhosts no\n"
         # onnode has one connection to a node for all of a user's commands
         "  MaxSessions 1000\n"
+        # without a systemd of the user
+        "  PAMServiceName openssi-node\n"
         f"{root_login}"
         "Match All\n"
     )
