@@ -242,8 +242,9 @@ def bad_days(root: Path, cache: Path, tmp_path_factory: pytest.TempPathFactory) 
     with signers.open_signer(replace(thief, carry=(), home=Path("out/stolen")), tree) as signer:
         evil, rules = [package(base, "one", "9.9")], settings.load_settings(tree).repository
         RepositoryWriter(base / "states/9.9", rules, base, signer).publish(evil)
-    for path in (base / "states/9.9").rglob("InRelease"):
-        os.utime(path, (time.time() + 60,) * 2)  # by its date alone apt sees that it is another one
+    for state, seconds in (("1.0", -120), ("2.0", -60), ("3.0", 0), ("9.9", 60)):
+        for path in (base / "states" / state).rglob("InRelease"):
+            os.utime(path, (time.time() + seconds,) * 2)  # by its date alone apt sees that it is another one
     yield BadDays(base / "states", old)
 
 
