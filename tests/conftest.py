@@ -30,8 +30,8 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("openssi")
 
 # It takes as long as all others together: a worker of its own has it from the start, and builds the packages that others need, too.
-# The other two files follow it there, since they resume its cluster.
-_WALK = ("boot/test_install_guide.py", "boot/test_installed_cluster.py", "boot/test_lab.py")
+# The other files follow it there, since they resume its cluster.
+_WALK = ("boot/test_install_guide.py", "boot/test_installed_cluster.py", "boot/test_shared_root.py", "boot/test_lab.py")
 # The files that take minutes, longest first, so that at the end no worker waits for another: see --durations of `inv test`.
 # The first three need no packages, and the machines of the first are off before the walk starts its second one.
 _LONGEST = (
