@@ -105,12 +105,14 @@ def plan_local_copies(root: Path, path: Path) -> dict[int, Path]:
 
 
 def is_shared_path(root: Path, path: Path) -> bool:
-    """Return True if all nodes share the absolute ``path``, which need not exist, and each could have its own instead."""
+    """Return True if all nodes share the absolute ``path``, which need not exist, and it lies where a CDSL can."""
     try:
-        _checked_place(root, path)
+        _place(root, path)
+        check_cdsl_path(path)
     except Error:
         return False
-    return not is_cdsl(root, path)
+    own = [Path("/", directory) for directory in configuration.list_own_directories(root)]
+    return not any(part in own or is_cdsl(root, part) for part in (path, *path.parents[:-1]))
 
 
 def _require_nodes(root: Path) -> None:

@@ -13,6 +13,8 @@ from openssi.core import run
 from openssi.core.files import read_text_or_empty
 
 _DECLARED = {"StateDirectory": "/var/lib", "LogsDirectory": "/var/log", "CacheDirectory": "/var/cache"}
+_TRUE = ("1", "yes", "true", "on")
+_LINKS = 8  # that are followed
 # Many programs, or the cluster as a whole, have their files in these.
 _COMMON = {
     "/", "/home", "/media", "/mnt", "/opt", "/root", "/srv", "/var", "/var/backups", "/var/local", "/var/mail", "/var/www",
@@ -34,7 +36,11 @@ def find_shared_state(root: Path, unit: str, open_files: Iterable[OpenFile] = ()
     service = unit_files.find_service(root, unit)
     settings = unit_files.read_unit_settings(root, service)
     declared = set(_list_declared(settings))
-    others = {*_list_writable(root, settings), *_list_of_package(root, service, settings)}
+    others = set(_list_writable(root, settings))
+    if settings or unit_files.find_unit_file(root, service):
+        # Beside the directory of an instance lie those of the others.
+        parents = {parent for path in declared if "@" in service for parent in path.parents}
+        others |= set(_list_of_package(root, service, settings)) - parents
     others |= {_widen(root, Path(file.path)) for file in open_files if file.unit == service}
     places = {_follow(root, path) for path in declared | {path for path in others if _exists(root, path)}}
     places = {path for path in places if _is_own_place(path) and cdsl.is_shared_path(root, path)}
@@ -51,10 +57,11 @@ def _exists(root: Path, path: Path) -> bool:
 
 
 def _list_declared(settings: dict[str, list[str]]) -> Iterator[Path]:
-    is_dynamic = settings.get("DynamicUser", [""])[-1:] in (["yes"], ["true"], ["on"], ["1"])
+    is_dynamic = (settings.get("DynamicUser") or [""])[-1].lower() in _TRUE
     for key, top in _DECLARED.items():
         for word in settings.get(key, []):
-            if "%" not in word:  # with the name of the node it is the node's own already
+            # With the name of the node it is the node's own already; systemd ignores an absolute one.
+            if "%" not in word and not word.startswith("/"):
                 yield Path(top, "private" if is_dynamic else "", word.partition(":")[0])
 
 
@@ -89,8 +96,10 @@ def _widen(root: Path, path: Path) -> Path:
 
 def _follow(root: Path, path: Path) -> Path:
     """Return where ``path`` leads if it is a link, such as that of a DynamicUser=; a CDSL leads to /cluster/self."""
-    place = root / path.relative_to("/")
-    return Path(os.path.normpath(path.parent / place.readlink())) if place.is_symlink() else path
+    for _ in range(_LINKS):
+        if (place := root / path.relative_to("/")).is_symlink():
+            path = Path(os.path.normpath(path.parent / place.readlink()))
+    return path
 
 
 def _is_own_place(path: Path) -> bool:

@@ -25,6 +25,10 @@ def split_service_state(root: Path, unit: str, places: Sequence[Path], say: Call
     """
     units = list(dict.fromkeys([unit, unit_files.find_service(root, unit)]))
     declared = service_state.list_declared_directories(root, unit)
+    # systemd refuses a link as StateDirectory and the like.
+    mounted = {place for place in places if any(path.is_relative_to(place) for path in declared)}
+    for place in places:
+        _check_place(root, place, is_mounted=place in mounted)
     running = _list_running(root, units)
     try:
         _run_systemctl(running, "stop", units)
@@ -32,22 +36,34 @@ def split_service_state(root: Path, unit: str, places: Sequence[Path], say: Call
         for place in places:
             if not (directory := root / place.relative_to("/")).exists():
                 directory.mkdir(parents=True)  # systemd gives it to the service's user
-            # systemd refuses a link as StateDirectory and the like.
-            split = _mount_own_copies if any(path.is_relative_to(place) for path in declared) else cdsl.make_path_local
+            split = _mount_own_copies if place in mounted else cdsl.make_path_local
             say(describe_split(place, split(root, place)))
         watch_new_links(root)
     finally:
         _run_systemctl(running, "start", [unit])
 
 
+def _check_place(root: Path, path: Path, *, is_mounted: bool) -> None:
+    """Raise Error if ``path`` cannot be split, or if that would replace what a node has kept from an earlier split."""
+    if is_mounted and (re.search(r"[\s#]", str(path)) or not str(path).isprintable()):
+        name = open_files.printable(str(path))
+        raise Error(f"{name}: not a name for /{configuration.PERNODE}", hint="rename it; or --share-state")
+    place = root / path.relative_to("/")
+    if place.exists():
+        cdsl.plan_local_copies(root, path)
+    for number in cdsl.list_node_numbers(root):
+        copy = configuration.node_directory(root, number) / path.relative_to("/")
+        if copy.exists() and (not place.exists() or place.samefile(copy) or not cdsl.same_content(place, copy)):
+            hint = "move it away; if it is still mounted, reboot the node first"
+            raise Error(f"/{copy.relative_to(root)}: node {number} has a copy of its own already", hint=hint)
+
+
 def _mount_own_copies(root: Path, path: Path) -> list[int]:
     """Give each node a copy of the directory ``path``, which it mounts there from now on and at each boot; return the nodes."""
-    if re.search(r"[\s#]", str(path)):
-        raise Error(f"{path}: /{configuration.PERNODE} takes no blank and no #", hint="rename it; or --share-state")
     with configuration.lock_cluster(root):
         copies = cdsl.plan_local_copies(root, path)
         for copy in copies.values():
-            shutil.rmtree(copy, ignore_errors=True)  # of an interrupted call
+            shutil.rmtree(copy, ignore_errors=True)  # an equal one, of an interrupted call
             copy.parent.mkdir(parents=True, exist_ok=True)
             run.run(["cp", "--archive", "--no-target-directory", "--", root / path.relative_to("/"), copy])
         os.sync()  # the content is on the disk before the list

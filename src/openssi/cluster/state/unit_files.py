@@ -39,7 +39,8 @@ def read_unit_settings(root: Path, unit: str) -> dict[str, list[str]]:
     specifiers |= {"S": "/var/lib", "L": "/var/log", "C": "/var/cache"}
     settings: dict[str, list[str]] = {}
     for path in filter(None, [find_unit_file(root, unit), *(drop_ins[name] for name in sorted(drop_ins))]):
-        for key, value in _SETTING.findall(read_text_or_empty(path).replace("\\\n", " ")):
+        lines = (line for line in read_text_or_empty(path).splitlines() if not line.lstrip().startswith(("#", ";")))
+        for key, value in _SETTING.findall("\n".join(lines).replace("\\\n", " ")):
             words = [re.sub("%(.)", lambda one: specifiers.get(one[1], one[0]), word) for word in _split(value)]
             settings[key] = [*settings.get(key, []), *words] if words else []  # an empty value resets the list
     return settings

@@ -148,6 +148,15 @@ def test_state_is_split_while_the_service_is_stopped(database, cluster_tree, mon
     assert (cluster_tree / "cluster/node2/var/lib/db").is_dir()
 
 
+def test_what_a_node_has_kept_from_an_earlier_split_is_not_replaced(database, cluster_tree, monkeypatch, capsys):
+    for name in ("var/lib/db", "cluster/node2/var/lib/db/only"):
+        (cluster_tree / name).mkdir(parents=True)
+    assert invoke(monkeypatch, ssi_service, "set", "db", "every", "--split-state") == 1
+    assert "node 2 has a copy of its own already" in capsys.readouterr().err
+    assert database == []
+    assert (cluster_tree / "cluster/node2/var/lib/db/only").exists()
+
+
 def test_state_that_another_process_uses_stays_and_the_service_starts_again(
     database, cluster_tree, monkeypatch, capsys
 ):

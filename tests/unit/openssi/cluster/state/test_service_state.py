@@ -39,6 +39,7 @@ def places(root, unit, files=()):
         ("StateDirectory=a a/b c:link\nLogsDirectory=%p", ["/var/lib/a", "/var/lib/c", "/var/log/one"]),
         ("CacheDirectory=a\nCacheDirectory=\nCacheDirectory=b", ["/var/cache/b"]),
         ("DynamicUser=yes\nStateDirectory=a", ["/var/lib/private/a"]),
+        ("StateDirectory=a \\\r\n# no \\\n b /absolute", ["/var/lib/a", "/var/lib/b"]),
         ("StateDirectory=a-%H\n#StateDirectory=b", []),
         ('ReadWritePaths=-/srv/data/ \\\n "/srv/with blank" -/srv/absent', ["/srv/data", "/srv/with blank"]),
         ("ReadWriteDirectories=/ /var /var/log /etc/hosts /run /var/lib/chrony /usr/lib", []),
@@ -66,6 +67,17 @@ def test_an_open_file_counts_with_its_directory_and_what_is_split_no_longer_does
     assert places(root, "one.service", files) == ["/srv/data", "/var/log/one.log"]
     cdsl.make_path_local(root, Path("/srv/data"))
     assert places(root, "one.service", files) == ["/var/log/one.log"]
+
+
+def test_a_file_of_each_node_does_not_hide_the_shared_rest_and_links_are_followed(root):
+    write(root, "usr/lib/systemd/system/one.service", "[Service]\nStateDirectory=a\nReadWritePaths=/srv/first\n")
+    for name in ("var/lib/a/pid", "srv/real/file", "var/lib/misspelt/file"):
+        write(root, name)
+    cdsl.make_path_local(root, Path("/var/lib/a/pid"))
+    (root / "srv/first").symlink_to("/srv/second")
+    (root / "srv/second").symlink_to("real")
+    assert places(root, "one.service") == ["/srv/real", "/var/lib/a"]
+    assert places(root, "misspelt.service") == []
 
 
 def add_process(root, pid, program, group, cwd, *opened, mounts=NFS_ROOT):
