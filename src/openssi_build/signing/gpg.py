@@ -22,7 +22,8 @@ TIMEOUT = 120
 LOOPBACK = ("--pinentry-mode", "loopback", "--passphrase-fd", "0")
 
 
-_SOCKET_BYTES = 107  # of the path of a socket (unix(7))
+# Of the path of the agent's socket. It also listens at that path with ".browser", and takes one byte less than unix(7) allows.
+_SOCKET_BYTES = 106 - len(".browser")
 
 
 @dataclass(frozen=True)
@@ -52,7 +53,7 @@ class PublicKey:
 class GpgHome:
     """A home directory of gpg: the user's, or a temporary one.
 
-    The path of gpg-agent's socket is limited to 107 bytes, so a temporary home is in /dev/shm or /tmp under a short name, and a
+    The path of gpg-agent's socket is limited, so a temporary home is in /dev/shm or /tmp under a short name, and a
     lasting one whose path is too long is used by a link there.
     """
 

@@ -194,8 +194,9 @@ def test_a_key_that_cannot_sign_is_named_with_the_reason_and_the_remedy(tmp_path
             open_key(other)
 
 
-def test_a_keyring_with_a_path_too_long_for_its_agent_signs(tmp_path: Path) -> None:
-    directory = tmp_path / ("long" * 30)
+@pytest.mark.parametrize("length", [86, 87, 88, 95, 200])
+def test_a_keyring_with_a_path_too_long_for_its_agent_signs(tmp_path: Path, length: int) -> None:
+    directory = tmp_path / ("l" * max(1, length - len(str(tmp_path)) - 1))
     directory.mkdir(mode=0o700)
     with gpg.GpgHome(directory, agent=False) as home:
         key, _ = _armored(home, "release")
