@@ -94,6 +94,8 @@ give_node_its_own() {
     uname -r >"$own/kernel"
     echo "$ssi_node" >/run/ssi/nodenum
     echo "$role" >/run/ssi/role
+    [ ! -e /root/usr/lib/openssi/enter-pid-range ] || sh /root/usr/lib/openssi/enter-pid-range /root "$ssi_node" ||
+        complain "the kernel does not take this node's range of PIDs: other nodes will not find its processes by number"
 }
 
 # An entry on a disk may be old: the table says which machine is this node now, also while that one is off.

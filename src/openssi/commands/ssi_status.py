@@ -248,6 +248,7 @@ def status_screen(view: ClusterView, problems: Sequence[str], *, colour: bool) -
         lines.append(_line(view, node.number, view.loads.get(node.number), colour))
     if cvip := cvip_state.read_cvip_state(view.cluster.root):
         lines += ["", *cvip_state.state_lines(cvip)]
+    lines += _pid_range_lines(view)
     lines += ["", "needs attention:", *(f"  {line}" for line in problems)] if problems else ["", "all is well"]
     rows = shutil.get_terminal_size((200, 1000)).lines
     return (
@@ -255,6 +256,14 @@ def status_screen(view: ClusterView, problems: Sequence[str], *, colour: bool) -
         if len(lines) < rows or not colour
         else [*lines[: rows - 2], "… (make the window larger, or ssi-status | less)"]
     )
+
+
+def _pid_range_lines(view: ClusterView) -> list[str]:
+    """Return a note on the nodes that have booted without their range of PIDs; they work as before, so it is no problem."""
+    numbers = [number for number, load in view.loads.items() if not load.has_pid_range]
+    if not numbers or not view.cluster.settings.cluster_pids:
+        return []
+    return ["", f"node {format_ranges(numbers)} gets cluster-wide PIDs at its next boot"]
 
 
 def _line(view: ClusterView, number: int, load: Load | None, colour: bool) -> str:

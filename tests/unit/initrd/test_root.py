@@ -1,5 +1,6 @@
 """The node's own directories on the shared root, as the initrd finds and leaves them."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -73,3 +74,19 @@ def test_a_member_of_root_failover_names_the_members_that_it_waits_for_and_the_o
     (line,) = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
     assert ("quorum among nodes 1 2 5 " in line and "ssi.alone" in line) == member
     assert ("is the init node up" in line) != member
+
+
+@pytest.mark.parametrize("initrd", ["ours", "debian"])
+def test_both_initrds_let_the_root_give_the_node_its_pids(tmp_path: Path, initrd: str) -> None:
+    root = tmp_path / "root"
+    for directory in ("cluster/node3", "cluster/self", "cluster/etc", "etc/openssi", "usr/lib/openssi"):
+        (root / directory).mkdir(parents=True)
+    for name, text in {"etc/openssi/initnode": "3\n", "etc/clustertab": "", "cluster/etc/pernode": ""}.items():
+        (root / name).write_text(text)
+    (root / "usr/lib/openssi/enter-pid-range").write_text('echo "$@"')
+    if initrd == "ours":
+        script = re.sub(r"(?<!\w)/root\b", str(root), (ROOT / "initrd/parts/root.sh").read_text()) + "give_node_its_own"
+    else:
+        script = (ROOT / "node/tools/usr/share/initramfs-tools/scripts/init-bottom/openssi").read_text()
+    script = f"mount() {{ :; }}\nrootmnt={root} ssi_node=3\n" + script.replace("/run/ssi", f"{tmp_path}/run/ssi")
+    assert run.output(["sh", "-c", script], timeout=60).decode() == f"{root} 3\n"

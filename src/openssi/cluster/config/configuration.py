@@ -52,6 +52,7 @@ class ClusterSettings:
     interface: str = ""  # the init node's card on the interconnect
     kernel_arguments: str = ""  # for every node's kernel, such as console=ttyS0,115200
     mtu: int | None = None  # of the interconnect; without it each node has that of its driver
+    cluster_pids: bool = True  # each node gives out PIDs from a range of its own
 
     def __post_init__(self) -> None:
         """Raise ValueError for values that are invalid or do not fit together."""
@@ -88,6 +89,8 @@ class ClusterSettings:
             lines.append(f'kernel-arguments = "{self.kernel_arguments}"')
         if self.mtu:
             lines.append(f"mtu = {self.mtu}  # of the interconnect; nodes set it when they boot")
+        if not self.cluster_pids:
+            lines.append("cluster-pids = false")
         return "\n".join(lines) + "\n"
 
 

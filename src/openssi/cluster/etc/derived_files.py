@@ -24,6 +24,7 @@ INTERCONNECT_NOTE = "# The interconnect's card is brought up before the root is 
 HOSTS = "etc/hosts"
 EXPORTS = "etc/exports.d/openssi.exports"
 PORTS = "cluster/etc/ports.nft"
+CLUSTER_PIDS = "cluster/etc/cluster-pids"
 KNOWN_HOSTS = "etc/ssh/ssh_known_hosts"
 EQUIVALENT = "etc/ssh/shosts.equiv"
 ROOT_SHOSTS = "root/.shosts"
@@ -198,6 +199,7 @@ def derived_changes(cluster: Cluster, names: Names | None = None) -> list[Change
         _block(root, ROOT_SHOSTS, shosts, mode=0o600),
         FileChange(CLIENT, ssh_client_text(cluster, names)),
         *_dhcp(cluster),
+        *_cluster_pids(cluster),
     ]
 
 
@@ -226,6 +228,13 @@ def _dhcp(cluster: Cluster) -> list[Change]:
         FileChange(str(dhcp.ENVIRONMENT), dhcp.boot_server_environment(server)),
         *(FileChange(f"{dhcp.HOSTS}/node{node.number}", dhcp.dhcp_host_line(node)) for node in cluster.nodes),
     ]
+
+
+def _cluster_pids(cluster: Cluster) -> list[Change]:
+    """Return the change of the file by which initrds, which read no TOML, know that setting; none while it was never off."""
+    if cluster.settings.cluster_pids and not (cluster.root / CLUSTER_PIDS).exists():
+        return []
+    return [FileChange(CLUSTER_PIDS, f"{str(cluster.settings.cluster_pids).lower()}\n")]
 
 
 def _block(root: Path, path: str, lines: Sequence[str], mode: int = 0o644) -> FileChange:

@@ -13,6 +13,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from openssi.cluster.processes import pid_ranges
+
 FILE = "run/ssi/loads.json"
 STARTED = "run/ssi/loads-started"  # its time is that at which this node began to listen
 OUTDATED = "run/ssi/outdated"  # number of processes
@@ -29,6 +31,7 @@ class Load:
     ``outdated`` is the number of processes that have mapped files which an upgrade has replaced (see kept_files).
     ``pressure`` is the part of the last ten seconds, 0 to 1, in which a task waited for a processor; None if the kernel has no figure.
     ``load`` is the load average of one minute divided by the processors; ``when`` is the time of receipt.
+    ``has_pid_range`` is True if the node gives out the PIDs of its range.
     A new field needs a default: nodes with an older release do not send it.
     """
 
@@ -44,6 +47,7 @@ class Load:
     when: float = 0.0
     outdated: int = 0
     pressure: float | None = None
+    has_pid_range: bool = False
 
     @property
     def level(self) -> int:
@@ -68,6 +72,7 @@ def measure_load(root: Path, number: int) -> Load:
         tasks=int(running.split("/")[1]),
         outdated=_outdated(root),
         pressure=_pressure(root),
+        has_pid_range=(root / pid_ranges.FILE).exists(),
     )
 
 

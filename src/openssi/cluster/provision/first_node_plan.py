@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import secrets
+from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -65,7 +66,8 @@ def plan_first_node(root: Path, answers: CheckedAnswers, journal: Journal) -> li
     names = {number: _nodename(root, journal, number, answers)}
     table = _clustertab_text(root, answers)
     nodes = tuple(clustertab.parse_clustertab(table))
-    cluster = Cluster(root, answers.clustername, nodes, settings_from_answers(answers))
+    settings = replace(settings_from_answers(answers), cluster_pids=_has_cluster_pids(root))
+    cluster = Cluster(root, answers.clustername, nodes, settings)
     names |= {node.number: cluster.name_of(node.number) for node in cluster.nodes if node.number != number}
     original_fstab = journal.original("etc/fstab") or b""
     return [
@@ -110,6 +112,14 @@ def settings_from_answers(answers: CheckedAnswers) -> ClusterSettings:
         kernel_arguments=answers.kernel_arguments,
         mtu=None if answers.nic.mtu == ETHERNET_MTU else answers.nic.mtu,
     )
+
+
+def _has_cluster_pids(root: Path) -> bool:
+    """Return that setting of an earlier run, for which there is no question; True without settings that can be read."""
+    try:
+        return configuration.load_cluster_settings(root).settings.cluster_pids
+    except Error:
+        return True
 
 
 def _nodename(root: Path, journal: Journal, number: int, answers: CheckedAnswers) -> str:

@@ -1,0 +1,1 @@
+"""Process IDs for the whole cluster."""
