@@ -76,7 +76,7 @@ def ps(chroot: Chroot, *words: str, env: dict[str, str] | None = None) -> tuple[
 
 def test_source_and_binaries_come_out_below_debians_version(procps: list[Path], cache: Path) -> None:
     debian = apt.Apt(cache, "trixie").show_source("procps").version
-    ours = f"{debian}~openssi2"
+    ours = f"{debian}~openssi3"
     assert Version(ours) < Version(debian)
     upstream = ours.partition(":")[2]
     names = [path.name for path in procps]
@@ -201,7 +201,7 @@ def broken_tree(root: Path, top: Path) -> Path:
     shutil.copytree(root / "packaging" / "derived" / "procps", recipes / "procps")
     (top / "debian").mkdir()
     shutil.copy(root / "debian" / "control", top / "debian")
-    patch = recipes / "procps" / "patches" / "ps-node.patch"
+    patch = recipes / "procps" / "patches" / "nodes.patch"
     patch.write_text(patch.read_text().replace("reset_global();", "reset_local();"))
     shutil.copytree(recipes / "procps", recipes / "no-such-source")
     return top
@@ -215,8 +215,8 @@ def test_what_can_not_be_built_is_named_and_left_out(
     assert made.files == []
     assert len(made.problems) == 2
     assert "no-such-source is left out: no-such-source: no such source package in Debian trixie" in made.problems[0]
-    assert "procps is left out: ps-node.patch: no longer applies to Debian's procps" in made.problems[1]
-    assert (tree / "out/log/derived-procps.log").read_text().count("ps-node.patch")
+    assert "procps is left out: nodes.patch: no longer applies to Debian's procps" in made.problems[1]
+    assert (tree / "out/log/derived-procps.log").read_text().count("nodes.patch")
 
 
 @pytest.mark.exhaustive
@@ -246,7 +246,7 @@ def test_what_does_not_build_is_tried_once_more(
     (tmp_path / "debian").mkdir()
     shutil.copy(root / "debian/control", tmp_path / "debian")
     text = (recipe / "recipe.toml").read_text()
-    (recipe / "recipe.toml").write_text(text.replace("revision = 2", f"revision = 9{failures}"))
+    (recipe / "recipe.toml").write_text(text.replace("revision = 3", f"revision = 9{failures}"))
     made: list[Path] = []
 
     def build(*words: Any) -> None:

@@ -138,17 +138,17 @@ def _2_1_the_file_that_the_repository_offers_works_as_well(walk: Tour) -> None:
 
 def _2_2_the_old_pin_by_host_works_as_well(walk: Tour) -> None:
     walk.ok("apt-get update 2>&1 | cat")
-    assert re.search(r"~openssi2 1001", walk.ok("apt-cache policy procps"))
+    assert re.search(r"~openssi3 1001", walk.ok("apt-cache policy procps"))
     walk.ok(f"sed -i 's,^Pin: release.*,Pin: origin {machines.HOST},' /etc/apt/preferences")
     output = walk.ok("apt-cache policy procps")
-    assert re.search(r"Candidate: \S+~openssi2", output) and re.search(r"~openssi2 1001", output)
+    assert re.search(r"Candidate: \S+~openssi3", output) and re.search(r"~openssi3 1001", output)
     walk.ok("sed -i 's/^Pin: origin.*/Pin: release o=OpenSSI,l=OpenSSI,n=trixie/' /etc/apt/preferences")
 
 
 def _2_4_dist_upgrade_downgrades_what_the_cluster_has_its_own_version_of(walk: Tour) -> None:
     walk.upgrade()
     walk.ok("test -e /etc/apt/preferences.d/openssi.pref")
-    assert "~openssi2" in walk.ok("dpkg-query -W -f '${Version}' procps")
+    assert "~openssi3" in walk.ok("dpkg-query -W -f '${Version}' procps")
     assert "is not a node" in walk.one.command("ps --node all", BOOT_S)[1]
 
 
