@@ -7,20 +7,24 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from openssi.cluster.config import configuration
-from openssi.cluster.loadlevel import placement
+from openssi.cluster.loadlevel import moves, placement
 from openssi.cluster.membership import load_figures, node_sets
 from openssi.cluster.provision import dry_runs
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, add_node_sets, make_parser
 from openssi.core.errors import Error
 
+_SHOWN_MOVES = 10
 _ACTIONS = {
     "on": "place programs on other nodes",
     "off": "place none",
     "accept": "take programs from other nodes",
     "refuse": "take none",
+    "migrate": "move running programs, too, in the whole cluster",
+    "no-migrate": "move none",
 }
 
 
@@ -45,6 +49,10 @@ def main(argv: Sequence[str]) -> int:
     if options.all and (options.nodes or options.exclude):
         parser.error("--all: not allowed with --nodes or --exclude")
     root = root_directory()
+    if options.action in ("migrate", "no-migrate") and (options.nodes or options.exclude):
+        parser.error(f"{options.action}: is for the whole cluster; off and refuse leave nodes out")
+    if options.action == "migrate" and not (root / moves.COMMAND).exists():
+        raise Error("running programs cannot move without openssi-migrate", hint="apt install openssi-migrate")
     cluster = configuration.load_cluster(root)
     everyone = [node.number for node in cluster.nodes]
     own = configuration.this_node_number(root)
@@ -68,6 +76,8 @@ def change_settings(
     settings: placement.LoadlevelSettings, action: str, numbers: Sequence[int], everyone: Sequence[int], *, later: bool
 ) -> placement.LoadlevelSettings:
     """Return ``settings`` after ``action`` for ``numbers``; with ``later`` for nodes that will be added, too."""
+    if action in ("migrate", "no-migrate"):
+        return replace(settings, migrate=action == "migrate")
     if action in ("accept", "refuse"):
         others = set(settings.refuse) - set(numbers)
         return replace(settings, refuse=tuple(sorted(others | (set(numbers) if action == "refuse" else set()))))
@@ -82,7 +92,8 @@ def change_settings(
 
 def _print_state(root: Path, numbers: Sequence[int], *, as_json: bool) -> int:
     settings, loads = placement.read_loadlevel_settings(root), load_figures.read_loads(root)
-    records = [
+    history = moves.read_moves(root)
+    records: list[dict[str, Any]] = [
         {
             "number": number,
             "places": settings.levels(number),
@@ -91,6 +102,10 @@ def _print_state(root: Path, numbers: Sequence[int], *, as_json: bool) -> int:
         }
         for number in numbers
     ]
+    if (root / moves.COMMAND).exists():
+        for number, record in zip(numbers, records, strict=True):
+            record["migrates"] = settings.migrate and settings.levels(number)
+            record["moves"] = [move.as_json() for move in history if move.source == number]
     if as_json:
         print(json.dumps(records))
         return 0
@@ -100,4 +115,8 @@ def _print_state(root: Path, numbers: Sequence[int], *, as_json: bool) -> int:
             f"{record['number']}: {'on' if record['places'] else 'off'}, {'accepts' if record['takes'] else 'refuses'} programs"
             f" of others, pressure {'unknown' if pressure is None else f'{pressure:.0%}'}"
         )
+    if settings.migrate:
+        print(f"running programs move, too, after {settings.migrate_after_s} s")
+    for move in [move for move in history if {move.source, move.target} & set(numbers)][-_SHOWN_MOVES:]:
+        print(move.line)
     return 0

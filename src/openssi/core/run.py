@@ -158,17 +158,18 @@ def start_program(
     pass_fds: Sequence[int] = (),
     stdin: int | None = None,
     stdout: int | None = None,
+    in_our_session: bool = False,
 ) -> subprocess.Popen[bytes]:
     """Start ``argv`` in a session of its own and return the process; the caller ends it with stop_program().
 
     Both output streams go to the file ``log_to``, which is truncated, or to /dev/null, and stdin is /dev/null, unless
-    ``stdin`` or ``stdout`` is a descriptor.
+    ``stdin`` or ``stdout`` is a descriptor. With ``in_our_session`` it only gets a process group of its own.
     """
     stream: IO[bytes] | int = log_to.open("wb") if log_to else subprocess.DEVNULL
     try:
         return _start(
             argv, cwd=cwd, env=env, stdout=stream if stdout is None else stdout, stderr=stream, pass_fds=pass_fds,
-            stdin=subprocess.DEVNULL if stdin is None else stdin,
+            stdin=subprocess.DEVNULL if stdin is None else stdin, in_our_session=in_our_session,
         )  # fmt: skip
     finally:
         if not isinstance(stream, int):
@@ -251,6 +252,7 @@ def _start(
     stderr: IO[bytes] | int,
     stdin: int = subprocess.DEVNULL,
     pass_fds: Sequence[int] = (),
+    in_our_session: bool = False,
 ) -> subprocess.Popen[bytes]:
     log.debug("+ %s", redact_passwords(format_command(argv)))
     try:
@@ -262,7 +264,8 @@ def _start(
             stdout=stdout,
             stderr=stderr,
             pass_fds=pass_fds,
-            start_new_session=True,
+            start_new_session=not in_our_session,
+            process_group=0 if in_our_session else None,
         )
     except FileNotFoundError:
         if cwd is not None and not cwd.is_dir():

@@ -100,5 +100,7 @@ def test_a_daemon_has_limits_and_a_sandbox(unit: Path) -> None:
     needs("systemd-analyze")
     names = {line.partition("=")[0] for line in unit.read_text().splitlines()}
     assert {"MemoryMax", "TasksMax"} <= names
+    if unit.name == "openssi-migrate@.service":  # CRIU needs all that root has, in the namespaces of the job
+        return
     # 40 is an exposure of 4.0; a unit without a sandbox has 9.6
     run.run(["systemd-analyze", "security", "--offline=true", "--threshold=40", unit], timeout=PATIENCE_S)

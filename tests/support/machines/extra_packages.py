@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -35,3 +35,13 @@ def offer_packages(tour: Tour, *names: str, debs: tuple[Path, ...] = ()) -> Iter
         )
         yield
         tour.ok(f"rm {_LIST}")
+
+
+def copy_files(tour: Tour, paths: Iterable[Path], directory: str) -> None:
+    """Copy files of this machine into a new ``directory`` of the cluster, where everybody may run them."""
+    with tempfile.TemporaryDirectory() as name, web_server(Path(name)) as uri:
+        words = [word for path in paths for word in (f"--directory={path.parent}", path.name)]
+        run.run(["tar", "--create", "--mode=755", f"--file={name}/files.tar", *words])
+        url = f"{uri.replace('127.0.0.1', machines.HOST)}/files.tar"
+        tour.ok(f"/usr/lib/apt/apt-helper download-file {url} /tmp/files.tar >/dev/null 2>&1")
+    tour.ok(f"mkdir {directory} && tar --extract --file /tmp/files.tar --directory {directory} && rm /tmp/files.tar")

@@ -20,6 +20,7 @@ LIST = "cluster/etc/loadlevellist"
 SETTINGS = "cluster/etc/loadlevel.toml"
 DEFAULT_LIST = "usr/lib/openssi/loadlevel/loadlevellist"
 STAY = "usr/lib/openssi/loadlevel/stay"  # programs of Debian that are never placed
+_MIGRATE_AFTER_S = 60
 
 
 @dataclass(frozen=True)
@@ -30,6 +31,13 @@ class LoadlevelSettings:
     off: tuple[int, ...] = ()
     refuse: tuple[int, ...] = ()
     stay: tuple[str, ...] = ()  # further programs that run where they are started
+    migrate: bool = False  # openssi-migrate also moves levelled programs that run
+    migrate_after_s: int = _MIGRATE_AFTER_S
+
+    def __post_init__(self) -> None:
+        """Raise ValueError for a negative time."""
+        if self.migrate_after_s < 0:
+            raise ValueError(f"migrate-after-s {self.migrate_after_s}: expected seconds, 0 or more")
 
     def levels(self, number: int) -> bool:
         """True if node ``number`` places programs on others."""
@@ -49,6 +57,8 @@ class LoadlevelSettings:
             f"off = {list(self.off)} # nodes that place nothing elsewhere\n"
             f"refuse = {list(self.refuse)} # nodes that take nothing from others\n"
             f"stay = [{', '.join(map(json.dumps, self.stay))}] # programs that run where they are started\n"
+            + ("migrate = true # move running programs, too\n" if self.migrate else "")
+            + (f"migrate-after-s = {self.migrate_after_s}\n" if self.migrate_after_s != _MIGRATE_AFTER_S else "")
         )
 
 

@@ -38,13 +38,18 @@ def _read_program_names(path: Path) -> list[str]:
     return [word.rpartition("/")[2] for line in lines for word in line.partition("#")[0].split()]
 
 
+def list_staying_programs(root: Path, settings: LoadlevelSettings) -> list[str]:
+    """Return the names of the programs that run where they are started."""
+    return [*(word.rpartition("/")[2] for word in settings.stay), *_read_program_names(root / STAY)]
+
+
 def plan_program_table(root: Path, settings: LoadlevelSettings, init_node: int) -> list[str]:
     """Return the names of the table's files, none if no program is levelled. Raises Error for a list that cannot be used."""
     levelled = _read_program_names(root / LIST)
-    staying = [*(word.rpartition("/")[2] for word in settings.stay), *_read_program_names(root / STAY)]
+    staying = list_staying_programs(root, settings)
     if not levelled:
         return []
-    names = [*(f"+{name}" for name in levelled), *(f"@{path}" for path in _own_directories(root, init_node))]
+    names = [*(f"+{name}" for name in levelled), *(f"@{path}" for path in list_local_directories(root, init_node))]
     names += [*(f"-{name}" for name in staying), f"={Path('/proc/self/ns/net').readlink()}"]
     for name in names:
         if len(os.fsencode(name)) > (most := _PATH_BYTES if name[0] == "@" else _NAME_MAX):
@@ -52,7 +57,7 @@ def plan_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
     return [name for name in names if "\0" not in name and name != "-"]
 
 
-def _own_directories(root: Path, init_node: int) -> list[str]:
+def list_local_directories(root: Path, init_node: int) -> list[str]:
     """Return the directories that each node has for itself, none below another: by /etc/fstab, or by a mount on this node alone."""
     # of process 1: the service of this daemon has further ones
     table, mountinfo = (

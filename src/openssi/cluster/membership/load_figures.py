@@ -30,6 +30,7 @@ class Load:
 
     ``outdated`` is the number of processes that have mapped files which an upgrade has replaced (see kept_files).
     ``pressure`` is the part of the last ten seconds, 0 to 1, in which a task waited for a processor; None if the kernel has no figure.
+    ``running`` is the number of other tasks that ran or waited for a processor at the moment of measuring.
     ``load`` is the load average of one minute divided by the processors; ``when`` is the time of receipt.
     ``has_pid_range`` is True if the node gives out the PIDs of its range.
     A new field needs a default: nodes with an older release do not send it.
@@ -48,6 +49,7 @@ class Load:
     outdated: int = 0
     pressure: float | None = None
     has_pid_range: bool = False
+    running: int | None = None
 
     @property
     def level(self) -> int:
@@ -73,6 +75,7 @@ def measure_load(root: Path, number: int) -> Load:
         outdated=_outdated(root),
         pressure=_pressure(root),
         has_pid_range=(root / pid_ranges.FILE).exists(),
+        running=max(0, int(running.split("/")[0]) - 1),
     )
 
 
@@ -137,6 +140,8 @@ def decode_load(datagram: bytes, when: float) -> Load:
         type(fields["pressure"]) in (int, float) and 0 <= fields["pressure"] <= 1
     ):
         raise ValueError("pressure: expected 0 to 1")
+    if fields["running"] is not None and not (type(fields["running"]) is int and 0 <= fields["running"] <= _HIGHEST):
+        raise ValueError("running: expected a number of tasks")
     # JSON of Python has NaN and infinity, too, which no rounding survives.
     if not all(0 <= fields[key] <= _HIGHEST for key in (*whole, "load")):
         raise ValueError("a figure that no machine has")
