@@ -10,6 +10,7 @@ from openssi_build.bench import (
     failover_join_speed,
     failover_speed,
     initrd_speed,
+    migrate_speed,
     netboot_speed,
     node_boot_speed,
     repository_speed,
@@ -27,6 +28,7 @@ def run_bench(project: Project, part: str, *, packages: int, times: int) -> None
         "node-boot": lambda: node_boot_speed.bench_node_boot(project, times=times),
         "initrd": lambda: initrd_speed.bench_initrd(project, times=times),
         "cluster": lambda: cluster_speed.bench_cluster(project),
+        "migrate": lambda: migrate_speed.bench_migrate(project),
         "failover": lambda: failover_speed.bench_failover(project),
         "failover-join": lambda: failover_join_speed.bench_failover_join(project, times=times),
     }
