@@ -154,7 +154,7 @@ ask_on_interface() {
     done
     if [ -z "$ssi_ip" ]; then
         # shellcheck disable=SC2086 # two words, or none before the machine waits
-        exec udhcpc ${code:+-x hostname:code-$code} -i "$interface" -f -n -q -t 4 -T 2 -A 1 -V openssi -O bootfile -O mtu -O staticroutes \
+        exec udhcpc ${lease_name:+-x hostname:$lease_name} -i "$interface" -f -n -q -t 4 -T 2 -A 1 -V openssi -O bootfile -O mtu -O staticroutes \
             -s /lib/openssi/lease >/dev/null 2>&1
     elif [ $tries -lt 100 ] || [ "$interfaces" = " $interface" ]; then
         echo "ip=''" >"/tmp/answers/.$interface"

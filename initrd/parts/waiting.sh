@@ -7,6 +7,8 @@ wait_to_be_added() {
     read -r code </proc/sys/kernel/random/uuid
     code=${code%%-*}
     code=${code%????}
+    # dnsmasq gives a name to one lease only, and two machines of a rack may draw the same code.
+    lease_name=code-$code-${entry#ssi/01-}
     ask_dhcp
     say "this machine: $mac, code $code"
     say "waiting to be added: run ssi-addnode on a node of the cluster"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -58,6 +59,8 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
     options = parser.parse_args(argv)
     root = root_directory()
     cluster = configuration.load_cluster(root)
+    if options.waiting or options.all_waiting or options.mac == "waiting":
+        _print_skipped(cluster)
     if options.waiting:
         return _list_waiting(cluster, as_json=options.json)
     if options.all_waiting or options.list:
@@ -124,8 +127,14 @@ def _print_code(name: str, mac: str, codes: Mapping[str, str]) -> None:
 
 
 def waiting_machines(cluster: Cluster) -> list[DhcpLease]:
-    """Return the machines that got an address by DHCP and are not nodes."""
+    """Return the machines that boot from the cluster and are not nodes."""
     return dhcp.find_waiting_machines(cluster.root, cluster.nodes)
+
+
+def _print_skipped(cluster: Cluster) -> None:
+    for lease in dhcp.find_pool_leases(cluster.root, cluster.nodes):
+        if not lease.boots:
+            print(f"skipped: {lease.mac} at {lease.ip} has a lease, but does not boot from us", file=sys.stderr)
 
 
 def _list_waiting(cluster: Cluster, *, as_json: bool) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address
@@ -19,7 +20,8 @@ HOSTS = Path("cluster/etc/dhcp-hosts")
 TREE = Path("tftpboot")
 NO_LOADER = "no-loader-for-this-architecture"
 LEASES = Path("var/lib/openssi/dnsmasq.leases")
-_CODE = "code-"  # initrd/parts/network.sh
+# initrd/parts/waiting.sh; that of 3.0 sends no MAC address after the code
+_CODE = re.compile(r"code-([0-9a-f]{4})(?:(?:-[0-9a-f]{2}){6})?")
 
 
 @dataclass(frozen=True)
@@ -43,7 +45,12 @@ class DhcpLease:
     @property
     def code(self) -> str:
         """The code that the machine shows on its console while it waits to be added; empty before it does."""
-        return self.name.removeprefix(_CODE) if self.name.startswith(_CODE) else ""
+        return match[1] if (match := _CODE.fullmatch(self.name)) else ""
+
+    @property
+    def boots(self) -> bool:
+        """True for a boot ROM that we have a loader for, and for our initrd; see _naming()."""
+        return bool(self.code) or self.name == self.mac.replace(":", "-")
 
 
 def dnsmasq_config(
@@ -94,8 +101,26 @@ def dnsmasq_config(
         "# The kind of client: option 175 means iPXE, option 93 is the architecture (RFC 4578 and IANA's list).",
         "dhcp-match=set:ipxe,175",
         *_selection(boot_network, platform, bios or platform.bios, ipxe),
+        "",
+        *_naming(),
     ]
     return "\n".join(lines) + "\n"
+
+
+def _naming() -> list[str]:
+    """Return the lines by which the lease file tells machines that boot from us from BMCs, switches and the like.
+
+    The name is all that dnsmasq keeps of a request, so no client but our initrd may choose its own.
+    """
+    return [
+        "# Only what boots from us has a name in the lease file: its MAC address, or the code that our initrd sends.",
+        "dhcp-vendorclass=set:initrd,openssi",
+        "dhcp-vendorclass=set:rom,PXEClient",
+        "dhcp-vendorclass=set:rom,Etherboot",
+        *(f"tag-if=set:boots,tag:{tag},tag:!foreign" for tag in ("initrd", "rom", "arch", "ipxe")),
+        "dhcp-ignore-names=tag:!initrd",
+        "dhcp-generate-names=tag:boots",
+    ]
 
 
 def _selection(boot_network: Network, platform: Architecture, bios: str, ipxe: bool) -> list[str]:
@@ -183,7 +208,12 @@ def read_leases(path: Path) -> list[DhcpLease]:
 
 
 def find_waiting_machines(root: Path, nodes: Iterable[NetbootNode]) -> list[DhcpLease]:
-    """Return the leases of machines that are not nodes: ssi-addnode offers them."""
+    """Return the leases of machines that boot from us and are not nodes: ssi-addnode offers them."""
+    return [lease for lease in find_pool_leases(root, nodes) if lease.boots]
+
+
+def find_pool_leases(root: Path, nodes: Iterable[NetbootNode]) -> list[DhcpLease]:
+    """Return the leases of all that are not nodes: waiting machines, and other devices."""
     node_macs = {mac for node in nodes for mac in parse_macs(node.mac).split(",")}
     return [lease for lease in read_leases(root / LEASES) if lease.mac not in node_macs]
 

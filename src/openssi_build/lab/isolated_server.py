@@ -14,11 +14,17 @@ from openssi.netboot.network import NetbootNode, Network
 from openssi.netboot.tftp_tree import template_directory
 
 TAP = "t0"
+CARD = "card"
 # The tap is the server's interface: all packets of the machine arrive there, and nowhere else.
 _SCRIPT = """
 set -e
 ip link set lo up
-ip tuntap add dev "$TAP" mode tap
+if [ -z "$CARD" ]; then
+    ip tuntap add dev "$TAP" mode tap
+else
+    ip link add "$TAP" type veth peer name "$CARD"
+    ip link set "$CARD" up
+fi
 ip address add "$ADDRESS" dev "$TAP"
 ip -6 address add "$ULA/64" dev "$TAP" nodad
 ip link set "$TAP" up
@@ -42,18 +48,31 @@ class BootServer:
         """The log of dnsmasq."""
         return self.directory / "dnsmasq.log"
 
+    @property
+    def leases(self) -> Path:
+        """The lease file of dnsmasq."""
+        return self.directory / "leases"
+
     def prepare(self, nodes: Sequence[NetbootNode], *, bios: str = "", ipxe: bool = True) -> None:
         """Write dnsmasq's configuration and the nodes' entries."""
         self.directory.mkdir(parents=True, exist_ok=True)
         hosts = self.directory / "hosts"
-        places = dhcp.DnsmasqPaths(self.tree, hosts, self.directory / "leases")
+        places = dhcp.DnsmasqPaths(self.tree, hosts, self.leases)
         dhcp.write_dhcp_hosts(hosts, nodes)
         text = dhcp.dnsmasq_config(self.on, places, bios=bios, ipxe=ipxe)
         files.write_if_changed(self.directory / "dnsmasq.conf", text + "no-ping\n")
 
     def command(self, argv: Sequence[str | os.PathLike[str]]) -> list[str | os.PathLike[str]]:
         """Return the command that runs ``argv`` (qemu with netdev_words()) beside the server, as root or as any user."""
+        return self._command(argv, "")
+
+    def cable_command(self, argv: Sequence[str | os.PathLike[str]]) -> list[str | os.PathLike[str]]:
+        """Return the command that runs ``argv`` with the interface CARD at the other end of the server's cable; both end together."""
+        return ["unshare", "--map-root-user", "--pid", "--kill-child", *self._command(argv, CARD)]
+
+    def _command(self, argv: Sequence[str | os.PathLike[str]], card: str) -> list[str | os.PathLike[str]]:
         environment = {
+            "CARD": card,
             "TAP": TAP,
             "ADDRESS": f"{self.on.address}/{self.on.prefix}",
             "ULA": self.on.ula,

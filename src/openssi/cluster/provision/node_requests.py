@@ -123,9 +123,10 @@ def check_free_address(cluster: Cluster, text: str, mac: str = "", but: int = 0)
             raise ValueError(f"address {address}: node {node.number} has it; expected an unused address")
     if address in (cluster.service_address, cluster.settings.cvip):
         raise ValueError(f"address {address}: belongs to the cluster; expected an unused one")
-    for lease in dhcp.find_waiting_machines(cluster.root, cluster.nodes):
+    for lease in dhcp.find_pool_leases(cluster.root, cluster.nodes):
         if lease.ip == address and lease.mac not in mac.split(","):
-            raise ValueError(f"address {address}: leased to {lease.mac}, which waits to be added; expected another")
+            holder = "which waits to be added" if lease.boots else "another device"
+            raise ValueError(f"address {address}: leased to {lease.mac}, {holder}; expected another")
     return address
 
 

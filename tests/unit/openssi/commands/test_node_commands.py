@@ -164,7 +164,7 @@ def test_all_that_wait_are_added_in_the_order_of_their_cards(
 ) -> None:
     assert invoke(monkeypatch, ssi_addnode, "--all-waiting") == 1
     assert "no machine is waiting to be added" in capsys.readouterr().err
-    leases = "".join(f"4000000000 {mac(number)} 10.0.0.{200 + number} * *\n" for number in (8, 7))
+    leases = "".join(f"4000000000 {mac(number)} 10.0.0.{200 + number} code-000{number} *\n" for number in (8, 7))
     (tree / dhcp.LEASES).write_text(leases)
     assert invoke(monkeypatch, ssi_addnode, "--all-waiting") == 0
     assert [configuration.load_cluster(tree).node(number).mac for number in (3, 4)] == [mac(7), mac(8)]
@@ -174,7 +174,8 @@ def test_all_that_wait_are_added_in_the_order_of_their_cards(
 def test_all_that_wait_are_shown_with_the_codes_of_their_consoles(
     tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], words: list[str]
 ) -> None:
-    (tree / dhcp.LEASES).write_text(f"4000000000 {mac(7)} 10.0.0.207 code-4711 *\n4000000000 {mac(8)} 10.0.0.208 * *\n")
+    in_rom = f"4000000000 {mac(8)} 10.0.0.208 {mac(8).replace(':', '-')} *\n"
+    (tree / dhcp.LEASES).write_text(f"4000000000 {mac(7)} 10.0.0.207 code-4711 *\n{in_rom}")
     assert invoke(monkeypatch, ssi_addnode, "--all-waiting", *words) == 0
     assert capsys.readouterr().out.splitlines()[:2] == [
         f"node3: {mac(7)} shows code 4711 on its console",
@@ -189,6 +190,19 @@ def test_the_one_that_waits_is_shown_with_its_hardware_address_and_code(
     (tree / dhcp.LEASES).write_text(f"4000000000 {mac(7)} 10.0.0.207 code-4711 *\n")
     assert invoke(monkeypatch, ssi_addnode, "--mac", "waiting", *words) == 0
     assert capsys.readouterr().out.splitlines()[0] == f"node3: {mac(7)} shows code 4711 on its console"
+
+
+@pytest.mark.parametrize("words", [["--all-waiting"], ["--mac", "waiting"]])
+def test_a_bmc_and_a_switch_with_leases_are_skipped(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], words: list[str]
+) -> None:
+    names = {6: "*", 7: "code-4711", 8: "code-server"}
+    (tree / dhcp.LEASES).write_text("".join(f"4000000000 {mac(n)} 10.0.0.20{n} {names[n]} *\n" for n in names))
+    assert invoke(monkeypatch, ssi_addnode, "--waiting") == 0
+    assert capsys.readouterr().out == f"{mac(7)}\t10.0.0.207\t4711\n"
+    assert invoke(monkeypatch, ssi_addnode, *words, "--yes") == 0
+    assert [node.mac for node in configuration.load_cluster(tree).nodes[2:]] == [mac(7)]
+    assert [line.split()[1] for line in capsys.readouterr().err.splitlines() if "skipped" in line] == [mac(6), mac(8)]
 
 
 def test_a_full_cluster_is_added_at_once(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
