@@ -38,6 +38,10 @@ USUAL_CARDS = """
 19a2:0710    # Emulex OneConnect
 1d6a:d107    # Aquantia
 15b3:1003    # Mellanox ConnectX-3
+8086:1889    # Intel adaptive virtual function
+1924:0a03    # Solarflare SFC9220
+1137:0043    # Cisco VIC
+r8152        # Realtek, on USB
 15b3:1017    # Mellanox ConnectX-5
 15ad:07b0    # VMware
 1d0f:ec20    # Amazon EC2
