@@ -7,6 +7,7 @@ it can decompress anything) and last (overlays).
 
 import contextlib
 import os
+import re
 import stat
 import zlib
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,6 +31,8 @@ _SHIPPED_COMPRESSED = (".xz", ".gz")
 _EMPTY = ("dev", "proc", "root", "run", "sys", "tmp")
 _HOOKS = "lib/openssi/hooks/"
 _OFTEN_CHANGED = ("etc/modprobe.d/openssi.conf", "lib/openssi/drivers", "lib/openssi/load", _HOOKS)
+# Comments are a third of the compressed scripts. Their lines stay, for the numbers in the shell's messages.
+_COMMENT = re.compile(rb"(?m)^ *# .*")
 
 
 class InitrdInputs(NamedTuple):
@@ -158,7 +161,8 @@ def _base(inputs: InitrdInputs, aliases: Mapping[str, Sequence[str]], always: Se
         *(cpio.file_entry(name, text.encode()) for name, text in texts.items()),
     ]
     for part in sorted((inputs.parts / "parts").iterdir()):
-        entries.append(cpio.file_entry(f"lib/openssi/{part.name}", part.read_bytes(), 0o644 if part.suffix else 0o755))
+        script = _COMMENT.sub(b"", part.read_bytes())
+        entries.append(cpio.file_entry(f"lib/openssi/{part.name}", script, 0o644 if part.suffix else 0o755))
     entries += [cpio.directory_entry(name) for name in _EMPTY]
     return entries
 
