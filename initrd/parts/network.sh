@@ -16,7 +16,14 @@ bring_interconnect_up() {
     load_listed
 }
 
-# Wait for the interface that the machine booted from, or for any if the loader named none.
+# For an entry with other settings. A VLAN that stayed on a port would take the frames from that on the bond.
+take_interconnect_down() {
+    ip -4 addr flush dev "$interface"
+    for name in $made_links; do ip link del "$name"; done
+    made_links=
+}
+
+# Wait for an interface with one of the node's MAC addresses, or for any if the entry has none.
 find_interfaces() {
     tries=0
     bootif=${ssi_mac:-$bootif}
@@ -33,6 +40,9 @@ find_interfaces() {
         usleep 100000
         load_for_devices
     done
+    [ -z "$ssi_bond" ] || make_bond
+    prefer_booted
+    replace_ports
     start_interfaces
 }
 
@@ -44,19 +54,39 @@ allow_all_interfaces() {
 }
 
 list_interfaces() {
-    interfaces=
+    interfaces='' found_addresses='' booted_interface=''
     set +f
     for path in /sys/class/net/*; do
         # Real devices only; lo and the like have none.
         [ -e "$path/device" ] || continue
-        read -r card_address <"$path/address" || continue
-        case ",${bootif:-$card_address}," in
-        *",$card_address,"*) interfaces="$interfaces ${path##*/}" ;;
-        esac
+        # A port has the address of its bond.
+        file=$path/bonding_slave/perm_hwaddr
+        [ -e "$file" ] || file=$path/address
+        read -r card_address <"$file" || continue
+        case ",${bootif:-$card_address}," in *",$card_address,"*) ;; *) continue ;; esac
+        interfaces="$interfaces ${path##*/}" found_addresses="$found_addresses $card_address"
+        [ "$card_address" != "$booted_mac" ] || booted_interface="$booted_interface ${path##*/}"
     done
     set -f
-    interfaces_text=${interfaces# }
     [ -n "$interfaces" ]
+}
+
+# The NIC that has loaded the kernel leads to the cluster. Linux may know it by another of the node's addresses than the firmware.
+prefer_booted() {
+    [ -z "$booted_interface" ] || interfaces=$booted_interface doubtful=
+}
+
+# The address belongs on the bond, also on one that a hook has made.
+replace_ports() {
+    ports=$interfaces interfaces=
+    for name in $ports; do
+        if [ -e "/sys/class/net/$name/master" ]; then
+            name=$(readlink "/sys/class/net/$name/master")
+            name=${name##*/} doubtful=
+        fi
+        case "$interfaces " in *" $name "*) ;; *) interfaces="$interfaces $name" ;; esac
+    done
+    interfaces_text=${interfaces# }
 }
 
 why_no_interface() {
@@ -73,7 +103,8 @@ why_no_interface() {
     done
     set -f
     if [ -n "$bootif" ] && [ -n "$names" ]; then
-        echo "no network interface has the MAC address $bootif that the machine booted from; present:$names"
+        echo "no network interface has the MAC address $bootif that the machine booted from; present:$names;" \
+            "if Linux gives that NIC another address than the firmware, register both: ssi-chnode or ssi-addnode --mac A,B"
     else
         echo "no network interface: PCI network devices here:${there:- none}; drivers in this image:" \
             "$(cat /lib/openssi/drivers); add the right driver to /etc/mkinitrd/modules, then mkinitrd --all and ssi-ksync"
@@ -88,9 +119,11 @@ start_interfaces() {
         ip link set "$interface" up
         [ -n "$ssi_vlan" ] || continue
         vlan=$interface.$ssi_vlan
-        [ -e "/sys/class/net/$vlan" ] ||
+        if [ ! -e "/sys/class/net/$vlan" ]; then
             ip link add link "$interface" name "$vlan" type vlan id "$ssi_vlan" ||
-            give_up "$interface: no VLAN $ssi_vlan: expected a number from 1 to 4094, and a kernel with VLANs (8021q)"
+                give_up "$interface: no VLAN $ssi_vlan: expected a number from 1 to 4094, and a kernel with VLANs (8021q)"
+            made_links="$vlan $made_links"
+        fi
         ip link set "$vlan" up
         vlans="$vlans $vlan"
     done

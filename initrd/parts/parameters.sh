@@ -9,6 +9,7 @@ read_parameters() {
         ssi.ip=*) ssi_ip=$value ;;
         ssi.server=*) ssi_server=$value ;;
         ssi.vlan=*) ssi_vlan=$value ;;
+        ssi.bond=*) ssi_bond=$value ;;
         ssi.mtu=*) ssi_mtu=$value ;;
         ssi.route=*.*.*.*/*,*.*.*.*) ssi_routes="$ssi_routes ${value%%,*} ${value#*,}" ;;
         ssi.route=*) complain "$word: expected a network and its router, such as 10.2.0.0/16,10.1.0.9" ;;
@@ -17,7 +18,7 @@ read_parameters() {
         ssi.rootfstype=*) ssi_rootfstype=$value ;;
         ssi.rootflags=*) ssi_rootflags=$value ;;
         ssi.mac=*) ssi_mac=$(hardware_address "$value") bootif=$ssi_mac ;;
-        BOOTIF=*) bootif=$(hardware_address "${value#??-}") from_network=1 ;;
+        BOOTIF=*) add_booted_address "$(hardware_address "$value")" ;;
         ssi.alone) ssi_alone=1 ;;
         ssi.debug) ssi_debug=1 ;;
         ssi.rescue) ssi_rescue=1 ;;
@@ -25,7 +26,7 @@ read_parameters() {
         ssi.*) complain "$word: no such parameter, see mkinitrd(8)" ;;
         ip=* | nfsroot=* | netroot=* | root=* | vlan=* | bond=* | bridge=* | team=* | ifname=* | bootdev=* | \
             boot=* | break | break=* | blacklist=* | rd.*)
-            say "$word: not for this initrd, which has ssi.ip=, ssi.server=, ssi.vlan=, ssi.mac= and ssi.root=: see mkinitrd(8)"
+            say "$word: not for this initrd, which has ssi.ip=, ssi.server=, ssi.vlan=, ssi.bond=, ssi.mac= and ssi.root=: see mkinitrd(8)"
             ;;
         esac
     done
@@ -41,7 +42,23 @@ read_parameters() {
     case $ssi_vlan$ssi_mtu in
     *[!0-9]*) give_up "ssi.vlan=$ssi_vlan ssi.mtu=$ssi_mtu: expected numbers" ;;
     esac
+    case ${ssi_bond%%,*} in
+    '' | active-backup | 802.3ad) ;;
+    *) give_up "ssi.bond=$ssi_bond: expected active-backup or 802.3ad" ;;
+    esac
 }
 
-# Print a MAC in the form of sysfs: lower case, colons.
-hardware_address() { echo "$1" | tr 'A-F-' 'a-f:'; }
+# BOOTIF= is one of the node's addresses, beside those of an earlier ssi.mac=.
+add_booted_address() {
+    booted_mac=$1 from_network=1
+    case ,$ssi_mac, in
+    *",$1,"*) bootif=$ssi_mac ;;
+    *) bootif=$ssi_mac${ssi_mac:+${1:+,}}$1 ;;
+    esac
+}
+
+# Print MAC addresses, with commas between them, in the form of sysfs. They may have any case, colons, hyphens, dots or none of
+# these, octets without their leading zero, and the hardware type of boot loaders before them (01-).
+hardware_address() {
+    echo "$1" | tr A-F a-f | sed -E 's/\b[0-9a-f]\b/0&/g; s/[-:.]//g; s/\b[0-9a-f]{2}([0-9a-f]{12})?\b/\1/g; s/[0-9a-f]{2}\B/&:/g'
+}

@@ -20,11 +20,11 @@ wait_to_be_added() {
         [ $((tries % 60)) != 0 ] || { say "$mac still waiting to be added ($server has no $entry)"; ask_dhcp; }
         sleep 2
     done
-    vlan=$ssi_vlan
+    old_links="$ssi_vlan $ssi_bond ${ssi_bond:+$bootif}"
     read_parameters "$(cat /tmp/entry)"
     say "added as node $ssi_node"
-    if [ "$ssi_vlan" != "$vlan" ]; then
-        ip -4 addr flush dev "$interface"
+    if [ "$ssi_vlan $ssi_bond ${ssi_bond:+$bootif}" != "$old_links" ]; then
+        take_interconnect_down
         bring_interconnect_up
     fi
     [ -z "$ssi_mtu" ] || set_mtu "$ssi_mtu"

@@ -15,7 +15,7 @@ import pytest
 from support.images import made_up_card
 from support.machines import nfs_server
 from support.machines.nfs_server import TIMEOUT
-from support.tools import exhaustive_except, needs
+from support.tools import ROOT, exhaustive_except, needs
 
 from openssi.core import run
 from openssi.core.qemu import GUEST_ARGUMENTS, Machine, qemu_command
@@ -52,6 +52,23 @@ CARDS = {
 _UDHCPD_VLAN = (
     "start 10.10.7.20\\nend 10.10.7.60\\ninterface eth0.7\\nlease_file /run/vlan-leases\\n"
     "option subnet 255.255.255.0\\noption mtu 9000\\noption staticroutes 10.77.0.0/16 10.10.7.9\\n"
+)
+_SWITCH = "10.10.8.1"
+# The entry of a node with two NICs that has booted by the second.
+_BONDED = (
+    f"ssi.node=1 ssi.ip=10.10.8.2/24 ssi.server={_SWITCH} ssi.mac={MAC},52:54:00:00:00:02 BOOTIF=01-52-54-00-00-00-02"
+)
+_TAGGED = ",miimon=50 ssi.vlan=7 ssi.mtu=1400"
+# The mode, the end of the interface's name, and what follows the mode in the entry.
+BONDS = {
+    "LACP": ("802.3ad", "", ""),
+    "LACP under a VLAN": ("802.3ad", ".7", _TAGGED),
+    "active-backup": ("active-backup", "", ""),
+    "active-backup under a VLAN": ("active-backup", ".7", _TAGGED),
+}
+_WRITER = (
+    "while :; do dd if=/dev/zero of=/written bs=1k count=1 conv=fsync,notrunc 2>/dev/null || echo failed >>/run/errors;"
+    " read -r now _ </proc/uptime; echo $now >>/run/times; done"
 )
 
 Make = Callable[..., Path]
@@ -282,6 +299,112 @@ def test_the_root_is_mounted_over_a_vlan_with_the_mtu_and_routes_of_dhcp(
     node.wait("HANDED OVER pid 1 node 1", TIMEOUT, fail=FAILS)
     assert ",addr=10.10.7.1" in node.wait(r"nfs4 .*\n", TIMEOUT)[0]
     node.wait("WROTE", TIMEOUT)
+
+
+@pytest.fixture
+def switch(server: nfs_server.Server) -> Iterator[Callable[[str, str], None]]:
+    """Return the function that makes a switch of the server's ports, for a bonding mode, with _SWITCH in a VLAN or none."""
+
+    def made(mode: str, vlan: str) -> None:
+        if mode == "802.3ad":
+            server.do("echo +switch >/sys/class/net/bonding_masters; cd /sys/class/net/switch/bonding")
+            server.do("echo 802.3ad >mode && echo 100 >miimon && echo fast >lacp_rate && cd /")
+        else:
+            server.do("ip link add switch type bridge")
+        for number in nfs_server.PORTS:
+            server.do(f"ip link set eth{number} down; ip link set eth{number} master switch up")
+        server.do("ip link set switch up")
+        if vlan:
+            server.do(f"ip link add link switch name switch{vlan} type vlan id {vlan[1:]}; ip link set switch{vlan} up")
+        server.do(f"ip addr add {_SWITCH}/24 dev switch{vlan}; touch /srv/stay")
+
+    yield made
+    server.do("rm -f /srv/stay /srv/written*; ip link del switch")
+    for number in nfs_server.PORTS:
+        server.machine.monitor("set_link", name=f"port{number}", up=True)
+
+
+def _ports(server: nfs_server.Server) -> list[str]:
+    return [
+        word
+        for number in nfs_server.PORTS
+        for word in (
+            "-netdev", server.port_network(number),
+            "-device", f"{nfs_server.PORT_DEVICE},netdev=port{number},mac=52:54:00:00:00:0{number}",
+        )
+    ]  # fmt: skip
+
+
+def _await_writes(node: Machine) -> None:
+    node.output("n=$(($(wc -l </run/times) + 20)); until [ $(wc -l </run/times) -gt $n ]; do sleep 0.2; done", TIMEOUT)
+
+
+def _await_ports(node: Machine, mode: str, count: int) -> None:
+    # The bond is up, too. With LACP, 63 is a port that collects and distributes, on either side.
+    line, lines = ("port state: 63", 2 * count) if mode == "802.3ad" else ("MII Status: up", count + 1)
+    node.output(f"until [ $(grep -c '{line}' /proc/net/bonding/bond0) -ge {lines} ]; do sleep 0.2; done", TIMEOUT)
+
+
+@pytest.mark.parametrize("bond", exhaustive_except(BONDS, "LACP"))
+def test_a_node_on_a_bond_goes_on_writing_while_each_cable_is_pulled(
+    bond: str, server: nfs_server.Server, switch: Callable[[str, str], None], make: Make, boot: Boot
+) -> None:
+    mode, vlan, more = BONDS[bond]
+    switch(mode, vlan)
+    outside = ["-device", "virtio-net-pci,romfile="]
+    node = boot(make("virtio_net", "bonding"), f"{_BONDED} ssi.bond={mode}{more}", *outside, *_ports(server))
+    node.wait(rf"interconnect up: bond0{vlan} {MAC} 10\.10\.8\.2/24", TIMEOUT, fail=FAILS)
+    node.wait("LEFT BEHIND", TIMEOUT, fail="panic")
+    assert node.output("cat /sys/class/net/bond0/bonding/slaves").split() == ["eth1", "eth2"]
+    if vlan:
+        assert node.output("cat /sys/class/net/eth[12]/mtu /sys/class/net/bond0*/mtu").split() == 4 * ["1400"]
+        assert node.output("cat /sys/class/net/bond0/bonding/miimon").split() == ["50"]
+    node.output(f": >/run/times; : >/run/errors; ({_WRITER} &)")
+    # Twice the first: one of the three takes the traffic from the port that has just been plugged in again.
+    for number in (1, 2, 1):
+        _await_ports(node, mode, 2)
+        _await_writes(node)
+        for up in (False, True):
+            for end in (node, server.machine):
+                end.monitor("set_link", name=f"port{number}", up=up)
+            if not up:
+                node.output("until grep -q 'MII Status: down' /proc/net/bonding/bond0; do sleep 0.2; done", TIMEOUT)
+            _await_writes(node)
+    assert not node.output("cat /run/errors").strip()
+    assert node.output("sed -n 's/Link Failure Count: //p' /proc/net/bonding/bond0").split() == ["2", "1"]
+    pause = node.output(
+        "awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print most }' /run/times"
+    )
+    print(f"{bond}: the longest time between two writes was {pause.strip()} s")
+
+
+@pytest.mark.exhaustive
+def test_the_address_goes_on_a_bond_that_a_hook_has_made(
+    server: nfs_server.Server, switch: Callable[[str, str], None], make: Make, boot: Boot
+) -> None:
+    switch("active-backup", "")
+    hook = "load virtio_net; modprobe bonding mode=1 miimon=100; ip link set eth0 master bond0; ip link set eth1 master bond0"
+    node = boot(make("virtio_net", "bonding", hooks={"before-network": hook}), _BONDED, *_ports(server))
+    node.wait(rf"interconnect up: bond0 {MAC}", TIMEOUT, fail=FAILS)
+    node.wait("WROTE", TIMEOUT, fail="panic")
+
+
+@pytest.mark.exhaustive
+def test_a_machine_that_waits_makes_the_bond_of_its_new_entry(
+    server: nfs_server.Server, switch: Callable[[str, str], None], make: Make, boot: Boot, tmp_path: Path
+) -> None:
+    switch("active-backup", ".7")
+    entry = _BONDED.rpartition(" ")[0] + " ssi.vlan=7 ssi.bond=active-backup"
+    # The server has no TFTP.
+    waiting = (ROOT / "initrd/parts/waiting.sh").read_text() + f"tftp() {{ echo {entry} >/tmp/entry; }}\n"
+    overlay = tmp_path / "tftp.cpio"
+    overlay.write_bytes(cpio.pack_cpio([cpio.file_entry("lib/openssi/waiting.sh", waiting.encode())], 0))
+    image = make("virtio_net", "bonding", overlays=(overlay,))
+    node = boot(image, "ssi.ip=10.10.8.50/24 ssi.vlan=7 BOOTIF=01-52-54-00-00-00-02", *_ports(server))
+    node.wait(r"interconnect up: eth1\.7 ", TIMEOUT, fail=FAILS)
+    node.wait(r"interconnect up: bond0\.7 \S+ 10\.10\.8\.2/24", TIMEOUT, fail=FAILS)
+    node.wait("LEFT BEHIND", TIMEOUT, fail="panic")
+    assert node.output("cat /sys/class/net/bond0/bonding/slaves").split() == ["eth0", "eth1"]
 
 
 def test_a_local_root_is_found_by_its_label(

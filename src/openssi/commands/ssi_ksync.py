@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from openssi.cluster.boot import boot_services, kernel_choice, localboot
+from openssi.cluster.boot import bonded_nodes, boot_services, kernel_choice, localboot
 from openssi.cluster.config import configuration
 from openssi.cluster.failover import enable
 from openssi.cluster.ha.failover_settings import LAYER
@@ -51,6 +51,7 @@ def main(argv: Sequence[str]) -> int:
         settings = kernel_choice.current_settings(cluster, kernel_images.find_kernel_images(root))
         changes = boot_services.compare_boot_server(cluster, settings)
         lines = [
+            *dry_runs.changes_difference(root, bonded_nodes.bond_driver_changes(cluster, settings)),
             *dry_runs.changes_difference(root, kernel_choice.settings_changes(root, settings)),
             *dry_runs.boot_lines(changes),
             *localboot.list_device_updates(cluster),

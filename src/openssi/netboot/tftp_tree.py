@@ -106,6 +106,8 @@ class _TftpWriter:
             choice = choices.get(node.number, BootChoice())
             images = put_image_first(self.images, choice.kernel) if choice.kernel else self.images
             own = node_kernel_arguments(node, self.on)
+            if "," in node.mac:  # the ports of a bond, or one NIC as the firmware and Linux know it
+                own += f" ssi.mac={node.mac}"
             extra = f"{self.extra} {choice.arguments}".split()
             for mac in node.mac.split(","):
                 name = boot_entry_name(mac)

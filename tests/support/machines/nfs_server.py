@@ -19,6 +19,8 @@ from support.waiting import PATIENCE_S
 
 ADDRESS = "10.10.0.1"
 TIMEOUT = PATIENCE_S
+PORTS = (1, 2)  # the server's eth1 and eth2, of which a test makes a switch
+PORT_DEVICE = "virtio-net-pci,speed=1000,duplex=full,romfile="  # LACP takes no port of unknown speed
 # nfs-kernel-server's programs and the libraries that they are linked with.
 _PACKAGES = (
     "nfs-kernel-server", "libc6", "libblkid1", "libcap2", "libcom-err2", "libevent-core-2.1-7t64", "libgssapi-krb5-2",
@@ -85,6 +87,10 @@ class Server:
         """Return the -netdev of the one client at a time that the server's wire leads to, with the id ``net``."""
         return _cable(self.far, self.near)
 
+    def port_network(self, number: int) -> str:
+        """Return the -netdev, with the id ``portN``, of the cable that leads to the server's ethN, one of PORTS."""
+        return _cable(Path(f"{self.far}{number}"), Path(f"{self.near}{number}"), f"port{number}")
+
     def do(self, line: str) -> str:
         """Run ``line`` in the server's shell; return its output; fail unless it exits 0."""
         return self.machine.output(line)
@@ -100,9 +106,9 @@ class Server:
         self.do("exportfs -a" if on else "exportfs -ua; exportfs -f")
 
 
-def _cable(local: Path, remote: Path) -> str:
-    """Return the -netdev, called ``net``, of one end of a cable between two sockets; nobody else can have their names."""
-    return f"dgram,id=net,local.type=unix,local.path={local},remote.type=unix,remote.path={remote}"
+def _cable(local: Path, remote: Path, name: str = "net") -> str:
+    """Return the -netdev, called ``name``, of one end of a cable between two sockets; nobody else can have their names."""
+    return f"dgram,id={name},local.type=unix,local.path={local},remote.type=unix,remote.path={remote}"
 
 
 @contextlib.contextmanager
@@ -120,6 +126,9 @@ def running(
         "-netdev", _cable(near, far),
         "-device", "virtio-net-pci,netdev=net,romfile=",
     ]  # fmt: skip
+    for number in PORTS:
+        argv += ["-netdev", _cable(Path(f"{near}{number}"), Path(f"{far}{number}"), f"port{number}")]
+        argv += ["-device", f"{PORT_DEVICE},netdev=port{number}"]
     with Machine("server", argv, directory) as machine:
         machine.wait("SERVING", TIMEOUT, fail=r"Kernel panic|init: line \d+: .*not found|error while loading")
         yield Server(machine, near, far)
@@ -132,7 +141,7 @@ def _image(cache: Path, kernel: qualified_kernels.QualifiedKernel, mirror: Mirro
     busybox = assembly.find_busybox(
         unpack_packages(cache / "unpacked", [source.download(["busybox-static"])["busybox-static"]])
     ).read_bytes()
-    order = [own.path(name) for name in own.closure(["virtio_net", "nfsd", "8021q"])]
+    order = [own.path(name) for name in own.closure(["virtio_net", "nfsd", "8021q", "bonding", "bridge"])]
     texts = {
         "init": _INIT, "modules": "".join(f"/modules.d/{path.name}\n" for path in order),
         "etc/exports": "/srv 10.10.0.0/16(rw,no_root_squash,no_subtree_check,fsid=0,sec=sys,async)\n",

@@ -48,7 +48,7 @@ _CARDS = """
 ssi_node=2
 load_for_devices() { :; }
 load_listed() { echo "listed modules but $1"; }
-usleep() { waited=$((waited + 1)); }
+usleep() { waited=$((waited + 1)); [ $waited -lt 400 ] || exit; }
 start_interfaces() { echo "$interfaces after $((waited / 10)) s"; }
 complain() { echo "$*" | cut -d ' ' -f 1-8; }
 find_interfaces
@@ -65,6 +65,20 @@ find_interfaces
 )
 def test_a_node_with_a_new_card_starts_from_its_boot_device(tmp_path: Path, mac: str, expected: list[str]) -> None:
     assert _find_interfaces(tmp_path, f"ssi.mac={mac}")[-len(expected) :] == expected
+
+
+@pytest.mark.parametrize(
+    ("parameters", "expected"),
+    [
+        ("ssi.mac=52:54:00:00:00:99,52:54:00:00:00:02 BOOTIF=01-52-54-00-00-00-99", " eth1"),
+        ("ssi.mac=52:54:00:00:00:02 BOOTIF=01-52-54-00-00-00-99", " eth1"),
+        ("ssi.mac=52:54:00:00:00:01,52:54:00:00:00:02 BOOTIF=01-52-54-00-00-00-02", " eth1"),
+        ("BOOTIF=01-52-54-00-00-00-02 ssi.mac=52:54:00:00:00:01", " eth0"),
+    ],
+    ids=["the firmware's differs", "and is not listed", "the booted one is preferred", "unless a later word overrules"],
+)
+def test_any_address_of_the_node_is_accepted(tmp_path: Path, parameters: str, expected: str) -> None:
+    assert _find_interfaces(tmp_path, parameters) == [f"{expected} after 0 s"]
 
 
 def test_listed_modules_are_loaded_before_a_missing_card_is_reported(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.tools import ROOT
+from support.tools import ROOT, needs
 
 from openssi.core import run
 
@@ -38,6 +38,32 @@ def test_a_card_is_taken_in_any_spelling(card: str, place: str) -> None:
     assert read(line) == [f"node 2 at 10.1.0.2/24 by 52:54:00:00:00:ab{place}"]
 
 
+_SPELLINGS = (
+    "02:54:00:0a:00:ab",
+    "02-54-00-0A-00-AB",
+    "0254.000a.00ab",
+    "025400-0A00AB",
+    "0254000a00ab",
+    "2:54:0:a:0:ab",
+)
+
+
+@pytest.mark.parametrize("shell", [["sh"], ["busybox", "sh"]], ids=["sh", "busybox"])
+def test_every_usual_spelling_of_an_address_is_read_with_or_without_its_hardware_type(shell: list[str]) -> None:
+    needs(shell[0])
+    words = [f"BOOTIF={kind}{mac}" for mac in _SPELLINGS for kind in ("", "01-", "01:")]
+    words += [
+        "BOOTIF=0102.5400.0a00.ab",
+        "BOOTIF=01-01-54-00-0a-00-ab",
+        f"ssi.mac={','.join(_SPELLINGS)}",
+        "BOOTIF=01-",
+    ]
+    script = '. "$1"; shift; for word; do (read_parameters "$word"; echo "$bootif"); done'
+    output = run.output([*shell, "-c", script, "sh", ROOT / "initrd/parts/parameters.sh", *words], timeout=60)
+    mac = _SPELLINGS[0]
+    assert output.decode().splitlines() == [*19 * [mac], "01:54:00:0a:00:ab", ",".join(6 * [mac]), ""]
+
+
 @pytest.mark.parametrize(
     ("word", "answer"),
     [
@@ -54,6 +80,7 @@ def test_a_card_is_taken_in_any_spelling(card: str, place: str) -> None:
         ("ssi.ip=10.1.0.2", "give up ssi.ip=10.1.0.2: expected an address with its prefix"),
         ("ssi.node=two", "give up ssi.node=two: expected a number"),
         ("ssi.route=10.2.0.0/16", "complain ssi.route=10.2.0.0/16: expected a network and its router"),
+        ("ssi.bond=lacp", "give up ssi.bond=lacp: expected active-backup or 802.3ad"),
         ("ssi.mtu=9k", "give up ssi.vlan= ssi.mtu=9k: expected numbers"),
     ],
 )

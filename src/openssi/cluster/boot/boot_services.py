@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster.boot import kernel_choice
+from openssi.cluster.boot import bonded_nodes, kernel_choice
 from openssi.cluster.boot.kernel_choice import KernelSettings
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
@@ -37,14 +37,19 @@ def sync_boot_server(
     images = kernel_images.find_kernel_images(cluster.root)
     settings = settings or kernel_choice.current_settings(cluster, images)
     plan = _plan(cluster, images, settings)
+    if driver_changes := bonded_nodes.bond_driver_changes(cluster, settings):
+        for line in apply_changes(cluster.root, driver_changes, Journal(cluster.root), lambda _: None):
+            say(f"warning: {line}; fix this, then run ssi-ksync --build")
+        plan = _plan(cluster, kernel_images.find_kernel_images(cluster.root), settings)
     for line in kernel_choice.choice_lines(kernel_choice.read_kernel_settings(cluster.root), settings):
         say(line)
     changes = kernel_choice.settings_changes(cluster.root, settings)
     apply_changes(cluster.root, changes, Journal(cluster.root), lambda _: None)
     tree_changes = sync_tftp_tree(cluster.root / dhcp.TREE, plan)
     arguments = [cluster.settings.kernel_arguments, *(choice.arguments for _, choice in settings.tables())]
-    for line in list_console_warnings(" ".join(arguments)) if tree_changes.stale else ():
-        say(line)
+    if tree_changes.stale:
+        for line in (*list_console_warnings(" ".join(arguments)), *bonded_nodes.list_bond_warnings(cluster, settings)):
+            say(line)
     return tree_changes
 
 
@@ -56,6 +61,7 @@ def compare_boot_server(cluster: Cluster, settings: KernelSettings | None = None
 
 
 def _plan(cluster: Cluster, images: Sequence[KernelImage], settings: KernelSettings) -> TftpPlan:
+    bonded_nodes.require_unbonded_members(cluster, settings)
     network = derived_files.boot_network(cluster)
     return tftp_tree.plan_tftp_tree(
         replace(network, arguments=f"{network.arguments} {settings.all.arguments}".strip()),

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from openssi.cluster.boot import boot_services, localboot, root_disk_boot
+from openssi.cluster.boot import bonded_nodes, boot_services, localboot, root_disk_boot
 from openssi.cluster.config import configuration
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
@@ -53,6 +53,7 @@ def plan_failover_update(
 
     With ``new_copies`` the caller prepares the copies of ``settings`` before it applies the change.
     """
+    bonded_nodes.require_unbonded(cluster, filter(settings.is_candidate, cluster.nodes))
     enable.require_shared_boot(cluster.root)
     for text, remedy in failover_settings.list_missing_devices(cluster, settings):
         raise Error(text, hint=remedy)
@@ -103,6 +104,8 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     settings = failover_settings.read_failover_settings(cluster.root)
     if settings is None:
         return None
+    joining = [node for node in nodes if node not in cluster.nodes and settings.is_candidate(node)]
+    bonded_nodes.require_unbonded(cluster, joining)
     before, after = (set(_list_rights(table, settings)) for table in (cluster.nodes, nodes))
     if before == after:
         return None

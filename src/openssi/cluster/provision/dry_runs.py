@@ -9,7 +9,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from openssi.cluster.boot import boot_services, kernel_choice
+from openssi.cluster.boot import bonded_nodes, boot_services, kernel_choice
 from openssi.cluster.boot.kernel_choice import KernelSettings
 from openssi.cluster.config import clustertab, configuration
 from openssi.cluster.config.clustertab import Node
@@ -85,6 +85,7 @@ def boot_difference(cluster: Cluster, settings: KernelSettings | None = None) ->
     """Return the difference that sync_boot_server() makes, with the same arguments."""
     settings = settings or kernel_choice.current_settings(cluster, find_kernel_images(cluster.root))
     return [
+        *changes_difference(cluster.root, bonded_nodes.bond_driver_changes(cluster, settings)),
         *changes_difference(cluster.root, kernel_choice.settings_changes(cluster.root, settings)),
         *boot_lines(boot_services.compare_boot_server(cluster, settings)),
     ]

@@ -53,7 +53,8 @@ def test_a_node_with_two_cards_boots_from_either(image: KernelImage) -> None:
     node = Row(2, "10.1.0.2", "52:54:00:00:00:02,52:54:00:00:00:12")
     entries = tftp_tree.plan_tftp_tree(ON, [node], [image], {}).entries
     for name in ("01-52-54-00-00-00-02", "01-52-54-00-00-00-12"):
-        assert f"ssi.node=2 ssi.ip=10.1.0.2/24 ssi.server=10.1.0.1 BOOTIF={name}" in entries[f"pxelinux.cfg/{name}"]
+        own = f"ssi.node=2 ssi.ip=10.1.0.2/24 ssi.server=10.1.0.1 ssi.mac={node.mac} BOOTIF={name}"
+        assert own in entries[f"pxelinux.cfg/{name}"]
         assert entries[f"ssi/{name}"].startswith("ssi.node=2 ")
 
 
