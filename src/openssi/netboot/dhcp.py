@@ -75,6 +75,8 @@ def dnsmasq_config(
         "bind-dynamic",
         f"dhcp-range={boot_network.first},{boot_network.last},{boot_network.subnet.netmask},10m",
         "dhcp-authoritative",
+        # dnsmasq would wait 3 s for the answer to a ping of each new address, and answer no other client meanwhile.
+        "no-ping",
         # Only so the log has the boot file of an offer: a UEFI HTTP client without a loader never asks for that file.
         "log-dhcp",
         # ROM, loader and initrd of one machine send different client ids: one lease for each card, not for each program.
@@ -92,11 +94,7 @@ def dnsmasq_config(
         "tftp-max=600",
         "tftp-no-fail",
         "",
-        "# iPXE waits 13 s for a router advertisement that never comes. Lifetime 0: a prefix, but no default route.",
-        "enable-ra",
-        "quiet-ra",
-        f"dhcp-range={boot_network.ula.removesuffix('1')},ra-only",
-        f"ra-param={boot_network.interface},0,0",
+        *_advertisement(boot_network),
         "",
         "# The kind of client: option 175 means iPXE, option 93 is the architecture (RFC 4578 and IANA's list).",
         "dhcp-match=set:ipxe,175",
@@ -105,6 +103,24 @@ def dnsmasq_config(
         *_naming(),
     ]
     return "\n".join(lines) + "\n"
+
+
+def _advertisement(boot_network: Network) -> list[str]:
+    """Return the lines for router advertisements, which would end dnsmasq on a kernel without IPv6.
+
+    The shell decides when dnsmasq starts: any node may write this file, and the next boot may have other arguments.
+    """
+    options = [
+        "enable-ra",
+        "quiet-ra",
+        f"dhcp-range={boot_network.ula.removesuffix('1')},ra-only",
+        f"ra-param={boot_network.interface},0,0",
+    ]
+    echoes = " ".join(f"echo {option};" for option in options)
+    return [
+        "# iPXE waits 13 s for a router advertisement that never comes. Lifetime 0: a prefix, but no default route.",
+        f'conf-script="if [ -d /proc/sys/net/ipv6 ]; then {echoes} fi"',
+    ]
 
 
 def _naming() -> list[str]:

@@ -16,6 +16,7 @@ from openssi.core.qemu import GUEST_ARGUMENTS, qemu_command
 from openssi.netboot import loaders, sync, tftp_tree
 from openssi.netboot.kernel_images import KernelImage
 from openssi.netboot.network import derive_network
+from openssi_build.bench import rack_leases
 from openssi_build.bench.measure import PATIENCE_S, BenchRow, Sample, measure_interleaved, print_rows
 from openssi_build.boot import initrd_images, netboot_images, qualified_kernels
 from openssi_build.lab.isolated_server import TAP, BootServer, netdev_words
@@ -75,7 +76,7 @@ def bench_netboot(project: Project, *, times: int = 3) -> bool:
         cost = {way.name: _boot(work / "ours", ours, way, way.starts, _LEASE) for way in WAYS}
     rows = _rows("processor", lambda sample: sample.cpu_s, samples, cost)
     rows += _rows("wall", lambda sample: sample.wall_s, samples, cost)
-    print_rows("netboot", rows)
+    print_rows("netboot", [*rows, *rack_leases.measure_rack(times)])
     return True
 
 

@@ -26,7 +26,7 @@ else
     ip link set "$CARD" up
 fi
 ip address add "$ADDRESS" dev "$TAP"
-ip -6 address add "$ULA/64" dev "$TAP" nodad
+[ ! -d /proc/sys/net/ipv6 ] || ip -6 address add "$ULA/64" dev "$TAP" nodad
 ip link set "$TAP" up
 [ -z "$HTTP" ] || busybox httpd -f -p "$HTTP" -c "$HTTPD" -h "$TREE" &
 # -d: in a user namespace dnsmasq can't change its group
@@ -60,7 +60,7 @@ class BootServer:
         places = dhcp.DnsmasqPaths(self.tree, hosts, self.leases)
         dhcp.write_dhcp_hosts(hosts, nodes)
         text = dhcp.dnsmasq_config(self.on, places, bios=bios, ipxe=ipxe)
-        files.write_if_changed(self.directory / "dnsmasq.conf", text + "no-ping\n")
+        files.write_if_changed(self.directory / "dnsmasq.conf", text)
 
     def command(self, argv: Sequence[str | os.PathLike[str]]) -> list[str | os.PathLike[str]]:
         """Return the command that runs ``argv`` (qemu with netdev_words()) beside the server, as root or as any user."""

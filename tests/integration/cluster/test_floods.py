@@ -13,6 +13,7 @@ from support.tools import ROOT, needs
 from openssi.cluster.config import configuration
 from openssi.cluster.etc import derived_files
 from openssi.cluster.provision import nodes
+from openssi.netboot import dhcp
 from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.integration
@@ -20,6 +21,7 @@ pytestmark = pytest.mark.integration
 # Leaves what the flood reached in /reached, and prints the peak of the memory of each daemon that still runs, in KiB. With the times
 # of the profile wan an agent is given up after half a minute of silence: one that is blocked, not one on a busy machine.
 _NODE = """
+mkdir -p /var/lib/openssi /tftpboot /cluster/etc/dhcp-hosts
 ip link set lo up
 ip link add eth1 type veth peer name eth2
 for card in eth1 eth2; do ip link set $card up; done
@@ -32,8 +34,7 @@ key=$(serf keygen)
 start membership serf agent -encrypt="$key" -profile=wan -node=1 -bind=10.0.0.1:7946
 start membership serf agent -encrypt="$key" -profile=wan -node=2 -bind=10.0.0.2:7946 -rpc-addr=127.0.0.1:7374 -retry-join=10.0.0.1
 start loads env PYTHONPATH=/src python3 -c 'from openssi.commands import exchange_loads; exchange_loads.main([])'
-start dnsmasq dnsmasq --no-daemon --port=0 --interface=eth1 --dhcp-range=10.0.0.128,10.0.0.131 --dhcp-leasefile=/leases \
-    --dhcp-authoritative --no-ping
+start dnsmasq dnsmasq --no-daemon --conf-file=/cluster/etc/dnsmasq.conf
 start httpd busybox httpd -f -p 10.0.0.1:338 -h /etc
 # in the place of nfsd
 busybox httpd -f -p 10.0.0.254:2049 -h /etc & root_server=$!
@@ -66,7 +67,7 @@ def test_a_user_s_floods_take_no_member_and_no_daemon_away(cache: Path, tmp_path
         session.copy_in(ROOT / "tests/support/programs/flood.py", "/flood.py")
         session.copy_in(ROOT / "node/tools/usr/lib/openssi/guard-ports", "/usr/lib/openssi/guard-ports")
         session.copy_in(ROOT / "node/tools/usr/lib/tmpfiles.d/openssi.conf", "/tmpfiles.conf")
-        for path in (configuration.TABLE, configuration.SETTINGS, derived_files.PORTS):
+        for path in (configuration.TABLE, configuration.SETTINGS, derived_files.PORTS, dhcp.CONFIGURATION):
             session.copy_in(tmp_path / path, f"/{path}")
         (session.path / "run/ssi").mkdir(parents=True, exist_ok=True)
         (session.path / "run/ssi/nodenum").write_text("1\n")

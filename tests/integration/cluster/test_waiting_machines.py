@@ -1,20 +1,23 @@
-"""Which clients of the real dnsmasq count as machines that wait to be added."""
+"""The real dnsmasq with the configuration that ships: which clients wait to be added, a whole rack at once, a kernel without IPv6."""
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import pytest
-from support.tools import needs
+from support.tools import ROOT, needs
 from support.waiting import PATIENCE_S
 
 from openssi.core import run
 from openssi.netboot import dhcp
 from openssi.netboot.network import derive_network
+from openssi_build.bench import rack_leases
 from openssi_build.lab.isolated_server import TAP, BootServer
 
 pytestmark = pytest.mark.integration
 
+WITHOUT_IPV6 = str(ROOT / "tests/support/programs/without_ipv6.py")
 # The options of udhcpc that play each client; NAME stands for its MAC address with hyphens.
 WAITING = {
     "initrd": "-V openssi -x hostname:code-7f3a-NAME",
@@ -51,3 +54,28 @@ def test_boot_roms_and_our_initrds_wait_and_other_devices_only_have_leases(tmp_p
     assert set(leases) == set(clients)
     assert {kind for kind, lease in leases.items() if lease.boots} == set(WAITING)
     assert [leases[kind].code for kind in WAITING][:4] == ["7f3a", "7f3a", "c01e", ""]
+
+
+def test_a_whole_rack_gets_leases_and_dnsmasq_stops_for_no_ping(tmp_path: Path) -> None:
+    needs("dnsmasq", "ip", "unshare", "busybox", "flock")
+    macs = rack_leases.list_macs()
+    start = rack_leases.start_rack(tmp_path, macs)
+    assert {lease.mac for lease in start.leases if lease.code} == set(macs)
+    assert {lease.mac: lease.ip for lease in start.leases}[rack_leases.KNOWN.mac] == rack_leases.KNOWN.ip
+    assert len({lease.ip for lease in start.leases}) == len(macs) + 1
+    assert start.pings == 0
+
+
+@pytest.mark.parametrize("ipv6", [True, False])
+def test_dhcp_answers_on_any_kernel_and_routers_are_advertised_with_ipv6_only(tmp_path: Path, ipv6: bool) -> None:
+    needs("dnsmasq", "ip", "unshare", "busybox")
+    server = BootServer(derive_network(TAP, "10.1.0.1/24", http=False), tmp_path, tmp_path)
+    server.prepare([])
+    # The client gives up if dnsmasq cannot start.
+    client = (
+        'until busybox udhcpc -i card -f -q -n -t 1 -T 1 -s /bin/true; do ! grep "cannot" "$LOG" >&2 || exit 1; done'
+    )
+    kernel = [] if ipv6 else ["unshare", "--map-root-user", "--mount", sys.executable, WITHOUT_IPV6]
+    run.run([*kernel, *server.cable_command(["sh", "-c", client])], timeout=PATIENCE_S)
+    assert len(dhcp.read_leases(server.leases)) == 1
+    assert ("router advertisement on fd73:7369:a01::" in server.log.read_text()) == ipv6

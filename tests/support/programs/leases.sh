@@ -9,7 +9,7 @@ ip link set card up
 # an administrator's own, with Debian's configuration, was there first
 dnsmasq --keep-in-foreground --user=root --conf-file=/dev/null --pid-file=/run/own.pid &
 until [ -s /run/own.pid ]; do sleep 0.1; done
-dnsmasq --keep-in-foreground --no-ping --conf-file=/etc/dnsmasq.conf --pid-file=/run/dnsmasq.pid --user=root --log-facility=/tmp/dnsmasq.log &
+dnsmasq --keep-in-foreground --conf-file=/etc/dnsmasq.conf --pid-file=/run/dnsmasq.pid --user=root --log-facility=/tmp/dnsmasq.log &
 # it writes its number once it listens
 until [ -s /run/dnsmasq.pid ]; do sleep 0.1; done
 [ ! -e /release ] || sh /release

@@ -16,7 +16,7 @@ ip link set eth1 up
 two ip address add 10.0.0.7/24 dev eth2
 two ip link set eth2 up
 
-# serve CARD: the text of a configuration for a DHCP server there
+# serve CARD: the text of a configuration for a DHCP server there; not ours, for they play the servers of a site
 serve() {
     printf 'port=0\ninterface=%s\nbind-interfaces\ndhcp-range=10.0.0.128,10.0.0.131,255.255.255.0\ndhcp-leasefile=%s\n' "$1" "$directory/$1.leases"
 }
