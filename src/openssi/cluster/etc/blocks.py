@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from ipaddress import ip_address
 
 from openssi.core.errors import Error
 
 BEGIN = "# openssi begin: made from /etc/clustertab, edits up to the end mark are lost"
 END = "# openssi end"
-_LOCAL = re.compile(r"127\.0\.1\.1\s")
+_DEBIANS = "127.0.1.1"  # the address that Debian's installer gives the machine's name
+_LOCALHOST = re.compile(r"(?i)localhost[46]?(\.|$)|ip6-")
+_REST = "  # openssi: the line above without the name of a node"
 _PARKED = "# openssi: "
 
 
@@ -45,29 +48,65 @@ def restore_text(current: str, original: str, where: str) -> str:
 
 
 def park_hostname(hosts: str, name: str) -> str:
-    """Return the text of /etc/hosts with Debian's ``127.0.1.1 NAME`` line turned into a comment.
+    """Return the text of /etc/hosts with each line that gives ``name`` a loopback address turned into a comment.
 
-    On a shared root that line would resolve ``name`` to the asking node itself on every node.
+    On a shared root such a line would resolve ``name`` to the asking node itself on every node. Its other names, such as
+    localhost, get a new line below it.
     """
-    return "".join(
-        _PARKED + line if _LOCAL.match(line) and name in _names(line) else line
-        for line in hosts.splitlines(keepends=True)
-    )
+    lines = []
+    for line in hosts.splitlines(keepends=True):
+        if own := _own_names(line, name):
+            others = [other for other in _names(line) if other not in own]
+            rest = f"{line.split()[0]}\t{' '.join(others)}{_REST}\n" if others else ""
+            lines.append(_PARKED + line.removesuffix("\n") + "\n" + rest)
+        else:
+            lines.append(line)
+    return "".join(lines)
 
 
 def unpark_hostname(hosts: str) -> str:
-    """Return the text of /etc/hosts with the lines restored that park_hostname() turned into comments."""
-    parked = re.compile(re.escape(_PARKED) + _LOCAL.pattern)
-    lines = hosts.splitlines(keepends=True)
-    return "".join(line.removeprefix(_PARKED) if parked.match(line) else line for line in lines)
+    """Return the text of /etc/hosts as it was before park_hostname(); a new line stays if it has been given further names."""
+    lines = []
+    parked: list[str] = []
+    for line in hosts.splitlines(keepends=True):
+        plain = line.removeprefix(_PARKED)
+        if not is_loopback_line(plain):
+            lines.append(line)
+        elif _REST not in plain:
+            lines.append(plain)
+            parked = _names(plain)
+        elif not set(_names(plain)) <= set(parked):
+            lines.append(plain.replace(_REST, ""))
+    return "".join(lines)
 
 
 def parked_names(hosts: str, name: str) -> list[str]:
-    """Return all names of the machine ``name`` by its parked line, the full name first; without one, just ``name``."""
-    for line in hosts.splitlines():
-        if line.startswith(_PARKED) and name in _names(line.removeprefix(_PARKED)):
-            return _names(line.removeprefix(_PARKED))
-    return [name]
+    """Return all names of the machine ``name`` by its parked lines, in their order; without one, just ``name``."""
+    parked = [line.removeprefix(_PARKED) for line in hosts.splitlines() if line.startswith(_PARKED)]
+    names = [own for line in parked for own in _own_names(line, name)]
+    return list(dict.fromkeys(name if own.lower() == name.lower() else own for own in [*names, name]))
+
+
+def is_loopback_line(line: str) -> bool:
+    """Return True if ``line`` of /etc/hosts begins with a loopback address."""
+    try:
+        return ip_address(line.split()[0]).is_loopback
+    except (IndexError, ValueError):
+        return False
+
+
+def _own_names(line: str, name: str) -> list[str]:
+    """Return the names of the machine ``name`` on a loopback ``line``: short and full, and on Debian's line its aliases, too."""
+    if not is_loopback_line(line):
+        return []
+    names, lower = _names(line), name.lower()  # names are the same in either case (RFC 4343)
+    short = lower.partition(".")[0]
+    own = [other for other in names if other.lower() in (lower, short) or other.lower().startswith(f"{lower}.")]
+    if line.split()[0] == _DEBIANS:
+        own = names if own else []
+    elif not {lower, short} & {other.lower() for other in own}:
+        own = []  # a blocked host of another domain
+    return [other for other in own if not _LOCALHOST.match(other)]
 
 
 def _names(line: str) -> list[str]:

@@ -187,8 +187,8 @@ def derived_changes(cluster: Cluster, names: Names | None = None) -> list[Change
     names = cluster.names if names is None else names
     root = cluster.root
     hosts = read_text_or_empty(root / HOSTS)
-    for name in names.values():
-        hosts = blocks.park_hostname(hosts, name)
+    for number, name in names.items():
+        hosts = blocks.park_hostname(blocks.park_hostname(hosts, name), f"node{number}")
     shosts = shosts_lines(cluster)
     return [
         FileChange(HOSTS, blocks.put_block(hosts, hosts_lines(cluster, names, hosts), f"/{HOSTS}"), kind="hosts"),

@@ -165,7 +165,7 @@ def _administrators_addresses(root: Path, name: str) -> list[str]:
     """Return the addresses that lines of /etc/hosts outside our block give to ``name``."""
     hosts = files.read_text_or_empty(root / derived_files.HOSTS)
     lines = _parse_hosts(blocks.remove_block(hosts, f"/{derived_files.HOSTS}"))
-    return [address for address, names in lines if name.lower() in names and not address.startswith("127.")]
+    return [address for address, names in lines if name.lower() in names and not blocks.is_loopback_line(address)]
 
 
 def _parse_hosts(text: str) -> list[tuple[str, set[str]]]:

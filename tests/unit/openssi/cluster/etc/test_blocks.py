@@ -44,3 +44,43 @@ def test_debians_line_for_the_own_name_is_parked_and_comes_back() -> None:
 
 def test_a_line_for_another_name_is_left_alone() -> None:
     assert blocks.park_hostname(HOSTS, "earth") == HOSTS
+
+
+def _resolve(hosts: str) -> dict[str, set[str]]:
+    """Return the addresses of each name, as the C library reads them."""
+    addresses: dict[str, set[str]] = {}
+    for words in (line.partition("#")[0].lower().split() for line in hosts.splitlines()):
+        for name in words[1:]:
+            addresses.setdefault(name, set()).add(words[0])
+    return addresses
+
+
+@given(
+    st.sampled_from(["", " ", "\t"]),
+    st.sampled_from(["127.0.0.1", "127.0.1.1", "127.0.0.2", "::1", "0:0:0:0:0:0:0:1"]),
+    st.sampled_from(["sun", "SUN", "Sun.example.org sun"]).flatmap(lambda own: st.permutations([own, "localhost"])),
+    st.sampled_from(["\n", "\r\n", " # mine\n"]),
+)
+def test_a_node_s_name_leaves_any_loopback_line_and_localhost_stays(
+    indent: str, address: str, names: list[str], end: str
+) -> None:
+    hosts = f"{indent}{address} {' '.join(names)}{end}10.9.9.9 other\n"
+    parked = blocks.park_hostname(hosts, "sun")
+    assert _resolve(parked) == {"localhost": {address}, "other": {"10.9.9.9"}}
+    assert "sun" in blocks.parked_names(parked, "sun") and "localhost" not in blocks.parked_names(parked, "sun")
+    assert blocks.park_hostname(parked, "sun") == parked
+    assert blocks.unpark_hostname(parked) == hosts
+
+
+def test_two_nodes_leave_one_line_and_a_name_added_meanwhile_survives_the_undo() -> None:
+    hosts = "127.0.0.1 localhost sun earth db\n127.0.0.1 sun.ads.example\n"
+    parked = blocks.park_hostname(blocks.park_hostname(hosts, "sun"), "earth")
+    assert set(_resolve(parked)) == {"localhost", "db", "sun.ads.example"}
+    assert blocks.parked_names(parked, "earth") == ["earth"]
+    assert blocks.unpark_hostname(parked) == hosts
+    assert "wiki" in _resolve(blocks.unpark_hostname(parked.replace("localhost db", "localhost db wiki")))
+
+
+def test_the_full_name_alone_on_debians_line_is_the_node_s() -> None:
+    parked = blocks.park_hostname("127.0.1.1 sun.example.org\n", "sun")
+    assert (_resolve(parked), blocks.parked_names(parked, "sun")) == ({}, ["sun.example.org", "sun"])
