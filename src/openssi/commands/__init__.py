@@ -5,12 +5,14 @@ from __future__ import annotations
 import errno
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from openssi.core.errors import Error, file_error
 
 Main = Callable[[Sequence[str]], int]
+_START_PROGRAMS = ("fast", "onall", "migrate", "keep-job", "serve-home")
 _NO_CLUSTER = "is it installed, and is this a cluster? ssi-create makes one"
 
 
@@ -34,6 +36,24 @@ def call_main(main: Main, name: str) -> int:
         from openssi.core import run  # imports subprocess and logging, which quick commands need not load
 
         run.show_commands(verbose=False)
+    with _umask_of(name):
+        return _report_errors(main, name)
+
+
+@contextmanager
+def _umask_of(name: str) -> Iterator[None]:
+    """Give what a command makes the same modes under any umask; a program that it starts for the user keeps his."""
+    if name in _START_PROGRAMS:
+        yield
+        return
+    before = os.umask(0o022)
+    try:
+        yield
+    finally:
+        os.umask(before)
+
+
+def _report_errors(main: Main, name: str) -> int:
     try:
         return main(sys.argv[1:])
     except Error as error:
