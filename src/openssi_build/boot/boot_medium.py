@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster.config import clustertab
+from openssi.cluster.config import clustertab, configuration
 from openssi.core.errors import Error
+from openssi.core.network.addresses import parse_ipv4
 from openssi.netboot import media
 from openssi.netboot.serial_console import FIRST_PORT, SerialConsole, find_serial_console
 from openssi_build.boot import netboot_images
@@ -53,11 +54,25 @@ class MediumRequest:
         servers = [other.ip for other in rows.values() if other.initnode and other.number != self.node]
         if not self.server and not servers:
             raise Error(f"{self.table}: no init node but node {self.node}", hint="--server ADDRESS")
-        ip = self.ip or f"{row.ip}/24"
+        server = self.server or servers[0]
+        ip = self.ip or f"{row.ip}/{_find_prefix(self.table, row.ip, server)}"
         if ip.partition("/")[0] != row.ip:
             raise Error(f"boot medium: --ip {ip}: node {row.number} has {row.ip} in {self.table}")
-        server = self.server or servers[0]
         return media.MediumIdentity(row.mac, ip, server, number=row.number, console=self.serial_console())
+
+
+def _find_prefix(table: Path, address: str, server: str) -> int:
+    """Return the prefix of the node at ``address``: that of the cluster if ``table`` lies in its tree, else 24; Error if that is too narrow."""
+    root = table.absolute().parent.parent
+    if table.absolute() == root / configuration.TABLE and (root / configuration.SETTINGS).exists():
+        return configuration.load_cluster_settings(root).interconnect.prefixlen
+    network, _, host = address.rpartition(".")
+    if network != parse_ipv4(server).rpartition(".")[0] or host in ("0", "255"):
+        raise Error(
+            f"boot medium: {table} has no prefix, and {address} does not reach {server} with /24",
+            hint=f"--ip {address}/PREFIX",
+        )
+    return 24
 
 
 def make_boot_medium(project: Project, request: MediumRequest) -> list[Path]:

@@ -28,7 +28,7 @@ def netboot_images(project: Project) -> None:
     help={
         "node": "number of a node in --table",
         "mac": "the machine's hardware address (several with commas), instead of a node",
-        "ip": "its address with the prefix: 10.1.0.2/24; a node's prefix is 24 where it is not given",
+        "ip": "its address with the prefix: 10.1.0.2/24; a node's default is the cluster's if --table lies in its root, else 24",
         "server": "the boot server's address; by default that of the table's first init node",
         "table": "the cluster's /etc/clustertab",
         "kind": "etherboot.dsk, etherboot.usb or etherboot.iso; by default all",

@@ -81,6 +81,20 @@ def test_a_node_is_what_its_table_says_and_no_other_address(tmp_path: Path) -> N
         MediumRequest(node=2, table=table, ip="10.1.0.9/24").identity()
 
 
+@pytest.mark.parametrize("address", ["10.1.3.2", "10.1.0.255"])
+def test_a_node_of_a_wide_network_gets_the_cluster_s_prefix_or_the_flag_is_named(tmp_path: Path, address: str) -> None:
+    table = tmp_path / "etc/clustertab"
+    table.parent.mkdir()
+    table.write_text(f"1 10.1.0.1 52:54:00:00:00:01 P 1 -\n2 {address} 52:54:00:00:00:02 E 0 -\n")
+    with pytest.raises(Error, match=f"--ip {address}/PREFIX"):
+        MediumRequest(node=2, table=table).identity()
+    (tmp_path / "cluster/etc").mkdir(parents=True)
+    (tmp_path / "cluster/etc/cluster.toml").write_text(
+        'interconnect = "10.1.0.0/16"\nservice-address = "10.1.255.254"\n'
+    )
+    assert MediumRequest(node=2, table=table).identity().ip == f"{address}/16"
+
+
 def test_the_medium_of_a_node_with_two_cards_tries_one_after_the_other(tmp_path: Path) -> None:
     table = tmp_path / "clustertab"
     table.write_text("1 10.1.0.1 52:54:00:00:00:01 P 1 -\n2 10.1.0.2 52:54:00:00:00:02,52:54:00:00:00:03 E 0 -\n")
