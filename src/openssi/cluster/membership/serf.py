@@ -19,6 +19,9 @@ from openssi.core.errors import Error
 
 MEMBERS = "run/ssi/members.json"
 HISTORY = "var/lib/openssi/transitions"
+# For each number that another machine has taken over, the last transition of the former one. Not a line of the history, whose
+# lock is held while hooks run: they may call commands that change the cluster.
+FORMER = "var/lib/openssi/transitions.former"
 _COLUMNS = 6
 _KEPT = 20000  # lines of history before the older half is dropped
 
@@ -27,6 +30,7 @@ NEVERUP, COMINGUP, UP, SHUTDOWN, GOINGDOWN, UCLEANUP, DOWN = (
     "NEVERUP", "COMINGUP", "UP", "SHUTDOWN", "GOINGDOWN", "UCLEANUP", "DOWN",
 )  # fmt: skip
 LIVING = (COMINGUP, UP, SHUTDOWN, GOINGDOWN)
+_REPLACED = "another machine has the number"
 LEFT = "left the cluster"  # the cause of DOWN after a shutdown
 
 
@@ -109,7 +113,9 @@ def node_states(
     states = {}
     for number in numbers:
         last = recorded.get(number)
-        if number in seen:
+        if last is not None and last.new == NEVERUP and (number not in seen or seen[number].state == DOWN):
+            states[number] = NEVERUP  # the agents remember the former machine of this number
+        elif number in seen:
             cleaning = last is not None and last.new == UCLEANUP and seen[number].state == DOWN
             states[number] = UCLEANUP if cleaning else seen[number].state
         else:
@@ -118,9 +124,30 @@ def node_states(
 
 
 def read_history(root: Path) -> list[Transition]:
-    """Return all recorded transitions, oldest first; a line cut off by a power failure is ignored."""
+    """Return the recorded transitions, oldest first; one to NEVERUP stands for all of the former machines of a number."""
+    transitions = _read_transitions(root / HISTORY)
+    # Looked for only beside a history; an entry without its line is of a history that was cut or removed.
+    former = set(_read_transitions(root / FORMER)) if transitions else set()
+    ends = {transition.node: transition.id for transition in transitions if transition in former}
+    return [
+        replace(transition, old=transition.new, new=NEVERUP, cause=_REPLACED) if transition in former else transition
+        for transition in transitions
+        if transition.id >= ends.get(transition.node, 0)
+    ]
+
+
+def forget_former_machines(root: Path, numbers: Iterable[int]) -> None:
+    """Let the history of ``numbers``, which new machines are about to get, begin anew; the caller holds the cluster lock."""
+    latest = latest_transitions(_read_transitions(root / HISTORY))
+    if ends := [latest[number] for number in numbers if number in latest]:
+        former = latest_transitions([*_read_transitions(root / FORMER), *ends])
+        files.write_file(root / FORMER, "".join(transition.line for transition in former.values()))
+
+
+def _read_transitions(path: Path) -> list[Transition]:
+    """Return the transitions in the file ``path``; a line cut off by a power failure is ignored."""
     try:
-        lines = (root / HISTORY).read_text(errors="replace").split("\n")
+        lines = path.read_text(errors="replace").split("\n")
     except FileNotFoundError:
         return []
     return [transition for line in lines[:-1] if (transition := _parse_transition(line))]

@@ -148,7 +148,7 @@ def oldest_boot(
             oldest = min(oldest, now - load.uptime_s - _ROUNDING_S if load else 0.0)
             if last is not None:  # the clock may be ahead after a boot of the init node
                 oldest = min(oldest, _seconds(last.when))
-        elif last is not None and (last.new != DOWN or now - _seconds(last.when) < _GONE_S):
+        elif last is not None and (last.new not in (DOWN, serf.NEVERUP) or now - _seconds(last.when) < _GONE_S):
             return 0.0  # after a boot of the init node, nodes that were up all the time are not seen at once
     return oldest
 

@@ -17,6 +17,7 @@ from openssi.cluster.config import clustertab, configuration
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.etc import derived_files
 from openssi.cluster.ha import failover_members
+from openssi.cluster.membership import serf
 from openssi.cluster.provision import node_directories, node_mentions, node_requests
 from openssi.cluster.provision.node_requests import NodeRequest
 from openssi.core import files
@@ -43,6 +44,7 @@ def add_nodes(root: Path, requests: Sequence[NodeRequest], say: Say = lambda _: 
         for node, request in zip(added, requests, strict=True):
             node_directories.make_new_directory(cluster, node, request.nodename)
             text = clustertab.put_node_line(text, node)
+        serf.forget_former_machines(root, [node.number for node in added])
         os.sync()  # the directories are on the disk before the table has the nodes
         _write_table(root, text)
         node_directories.install_new_directories(root, [node.number for node in added])
