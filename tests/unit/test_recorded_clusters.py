@@ -17,7 +17,8 @@ from openssi.cluster.provision import nodes
 from openssi.cluster.provision.node_requests import NodeRequest
 
 RANDOM = r"cluster/etc/serf-key|cluster/node\d/etc/machine-id"
-SOURCES = rf"{RANDOM}|etc/(clustertab|clustername|fstab|openssi/.*)|cluster/etc/(.*\.toml|pernode)|cluster/node\d/.*"
+# What ssi-create writes for chrony is not a source: it says that changes are lost.
+SOURCES = rf"{RANDOM}|etc/(clustertab|clustername|fstab|openssi/.*)|cluster/etc/(.*\.toml|pernode)|cluster/node\d/(?!etc/chrony/conf.d/openssi.conf).*"
 
 
 def run_lines(root: Path, lines: list[str], monkeypatch: pytest.MonkeyPatch) -> None:

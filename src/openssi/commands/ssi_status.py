@@ -17,7 +17,7 @@ from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster, is_init_node, this_node_number
 from openssi.cluster.ha import failover_settings
 from openssi.cluster.membership.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.membership.load_figures import Load, measure_clock_offsets
 from openssi.cluster.membership.serf import DOWN, LIVING, NEVERUP, UP
 from openssi.cluster.nfsroot import service_address
 from openssi.cluster.remote import remote_commands
@@ -32,6 +32,7 @@ from openssi.initrd import installed_images
 _PERIOD_S = 2.0
 _SLOW_S = 60.0  # checking the boot images rebuilds them in memory
 _COLOURS = {UP: "32", DOWN: "31", NEVERUP: "90"}
+_CLOCK_S = 5.0  # a busy node reads a datagram late, which looks like an offset
 _LOW_MEMORY = 0.05  # of all memory
 
 
@@ -162,7 +163,21 @@ def _node_lines(root: Path, view: ClusterView) -> list[str]:
             )
         elif load is not None and load.free_mib < load.memory_mib * _LOW_MEMORY:
             problems.append(f"node {number} has {load.free_mib} MiB of memory left (onnode {number} top -o %MEM)")
-    return [*problems, *_other_kernels(root, view), *_outdated_nodes(root, view)]
+    return [*problems, *_wrong_clocks(view), *_other_kernels(root, view), *_outdated_nodes(root, view)]
+
+
+def _wrong_clocks(view: ClusterView) -> list[str]:
+    """Return a line for the nodes whose clocks are ahead of the init node's, and one for those behind it."""
+    serving = (number for number, role in view.roles.items() if role == "init")
+    offsets = measure_clock_offsets(view.loads, next(serving, view.cluster.init_node.number))
+    lines = []
+    for sign, side in ((1, "ahead of"), (-1, "behind")):
+        if wrong := {number: sign * offset for number, offset in offsets.items() if sign * offset > _CLOCK_S}:
+            span = ("up to " if len(wrong) > 1 else "") + format_duration(round(max(wrong.values())))
+            lines.append(
+                f"the clock of node {format_ranges(list(wrong))} is {span} {side} the init node's (ssi-timesync)"
+            )
+    return lines
 
 
 def _runs_from_disk(root: Path, view: ClusterView, number: int) -> bool:

@@ -81,6 +81,7 @@ def assert_node_is_in(root: Path, request: NodeRequest) -> None:
     assert (home / "var/lib/systemd").is_dir() and (home / "var/lib/nfs/sm").is_dir()
     assert not (home / "var/lib/systemd/random-seed").exists()
     assert "server 10.0.0.254" in (home / first_node_plan.CHRONY).read_text()
+    assert "\nmakestep 1 -1\n" in (home / first_node_plan.CHRONY).read_text()  # whenever the init node's clock jumps
 
 
 def assert_node_is_out(root: Path, request: NodeRequest) -> None:

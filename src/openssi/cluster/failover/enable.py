@@ -23,7 +23,7 @@ from openssi.cluster.etc.journal import Journal
 from openssi.cluster.ha import bmc, failover_settings, iscsi, moved_filesystems
 from openssi.cluster.ha.failover_settings import LAYER, FailoverSettings
 from openssi.cluster.ha.qdevice import WITNESS_KEYS
-from openssi.cluster.provision.first_node_plan import chrony_node_text, chrony_server_text
+from openssi.cluster.provision.first_node_plan import CHRONY_BY_ROLE, chrony_node_text, chrony_server_text
 from openssi.cluster.remote import remote_commands
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -33,7 +33,6 @@ from openssi.initrd import failover_layer, installed_images
 from openssi.initrd.formats import codecs, cpio
 
 CONFIGURATION = installed_images.MEMBERS_CONFIGURATION
-_CHRONY = "cluster/etc/chrony-{}.conf"  # by the role of a member: see openssi-generator
 _DRIVERS = "/usr/lib/openssi/failover-drivers"
 _EVERY_NODE = "usr/lib/openssi/every-node"
 RESERVER = "/usr/share/openssi/failover/layer/usr/sbin/fence_disk"
@@ -219,8 +218,10 @@ def write_configuration(
         *_image_changes(cluster.root, drivers),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
         *_root_changes(cluster.root, settings, moved),
-        FileChange(_CHRONY.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)),
-        FileChange(_CHRONY.format("node"), chrony_node_text(cluster.service_address)),
+        FileChange(
+            CHRONY_BY_ROLE.format("init"), chrony_server_text(str(cluster.interconnect), cluster.service_address)
+        ),
+        FileChange(CHRONY_BY_ROLE.format("node"), chrony_node_text(cluster.service_address)),
         FileChange(str(failover_settings.KEY), pack_secrets(cluster.root), mode=0o600),
     ]
     apply_changes(cluster.root, changes, Journal(cluster.root), say)
@@ -322,7 +323,7 @@ def keep_card(cluster: Cluster) -> None:
 
 def finish_removal(root: Path) -> None:
     """Remove what the nodes need as long as the HA layer serves them, and let the root's disk start a machine again."""
-    for name in (fstab.MOVED_LIST, _CHRONY.format("init"), _CHRONY.format("node")):
+    for name in (fstab.MOVED_LIST, CHRONY_BY_ROLE.format("init"), CHRONY_BY_ROLE.format("node")):
         (root / name).unlink(missing_ok=True)
     root_disk_boot.put_grub_back(root)
 

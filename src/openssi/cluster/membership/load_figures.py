@@ -33,6 +33,7 @@ class Load:
     ``running`` is the number of other tasks that ran or waited for a processor at the moment of measuring.
     ``load`` is the load average of one minute divided by the processors; ``when`` is the time of receipt.
     ``has_pid_range`` is True if the node gives out the PIDs of its range.
+    ``clock`` is the time of the node's own clock at the moment of measuring.
     A new field needs a default: nodes with an older release do not send it.
     """
 
@@ -50,6 +51,7 @@ class Load:
     pressure: float | None = None
     has_pid_range: bool = False
     running: int | None = None
+    clock: float | None = None
 
     @property
     def level(self) -> int:
@@ -76,6 +78,7 @@ def measure_load(root: Path, number: int) -> Load:
         pressure=_pressure(root),
         has_pid_range=(root / pid_ranges.FILE).exists(),
         running=max(0, int(running.split("/")[0]) - 1),
+        clock=round(time.time(), 3),
     )
 
 
@@ -142,6 +145,8 @@ def decode_load(datagram: bytes, when: float) -> Load:
         raise ValueError("pressure: expected 0 to 1")
     if fields["running"] is not None and not (type(fields["running"]) is int and 0 <= fields["running"] <= _HIGHEST):
         raise ValueError("running: expected a number of tasks")
+    if fields["clock"] is not None and not (type(fields["clock"]) in (int, float) and 0 <= fields["clock"] <= _HIGHEST):
+        raise ValueError("clock: expected seconds since 1970")
     # JSON of Python has NaN and infinity, too, which no rounding survives.
     if not all(0 <= fields[key] <= _HIGHEST for key in (*whole, "load")):
         raise ValueError("a figure that no machine has")
@@ -168,6 +173,15 @@ def read_loads(root: Path, now: float | None = None) -> dict[int, Load]:
 def read_last_loads(root: Path) -> dict[int, Load]:
     """Return the last load that each node has sent, however old it is."""
     return read_loads(root, now=0.0)
+
+
+def measure_clock_offsets(loads: Mapping[int, Load], reference: int) -> dict[int, float]:
+    """Return the seconds by which each node's clock is ahead of that of node ``reference``, less the delay of its datagram.
+
+    Nodes of an older release send no time; if ``reference`` is one, this node's clock stands for it.
+    """
+    offsets = {number: load.clock - load.when for number, load in loads.items() if load.clock is not None}
+    return {number: offset - offsets.get(reference, 0.0) for number, offset in offsets.items()}
 
 
 def least_loaded_node(loads: Mapping[int, Load]) -> int | None:

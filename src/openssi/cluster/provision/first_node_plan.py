@@ -25,6 +25,7 @@ from openssi.netboot import dhcp
 
 # Files that differ from node to node: links through the mount that the initrd makes.
 CHRONY = "etc/chrony/conf.d/openssi.conf"
+CHRONY_BY_ROLE = "cluster/etc/chrony-{}.conf"  # of a member of root failover: see openssi-generator
 CDSLS = ("etc/nodename", "etc/hostname", "etc/machine-id", "etc/network/interfaces", CHRONY)
 SSHD = "etc/ssh/sshd_config.d/openssi.conf"
 # Must lie on the root's filesystem: the nodes' directories are bound before any other filesystem is mounted, and a
@@ -92,6 +93,17 @@ def plan_upgrade(cluster: Cluster) -> list[Change]:
 
     A release is known by its settings of sshd, which change last: an interrupted upgrade goes on.
     """
+    return [*_upgrade_clocks(cluster), *_upgrade_daemons(cluster)]
+
+
+def _upgrade_clocks(cluster: Cluster) -> list[Change]:
+    """Return the changes of those settings of chrony that are still as 3.0 wrote them."""
+    paths = [*(f"cluster/node{node.number}/{CHRONY}" for node in cluster.nodes), CHRONY_BY_ROLE.format("node")]
+    old, new = _chrony_source_text(cluster.service_address), chrony_node_text(cluster.service_address)
+    return [FileChange(path, new) for path in paths if files.read_text_or_empty(cluster.root / path) == old]
+
+
+def _upgrade_daemons(cluster: Cluster) -> list[Change]:
     sshd = files.read_text_or_empty(cluster.root / SSHD)
     if not sshd or "PAMServiceName" in sshd:
         return []
@@ -353,7 +365,14 @@ def chrony_server_text(network: str, service: str) -> str:
 
 
 def chrony_node_text(service: str) -> str:
-    """Return chronyd's extra configuration for every other node: the init node is its time server."""
+    """Return chronyd's extra configuration for every other node: the init node is its time server.
+
+    Debian's makestep, which this one follows and so overrides, ends after three updates: the init node may learn the time later.
+    """
+    return _chrony_source_text(service) + "makestep 1 -1\n"
+
+
+def _chrony_source_text(service: str) -> str:
     return _NOTICE + f"server {service} iburst prefer minpoll 3 maxpoll 6\n"
 
 

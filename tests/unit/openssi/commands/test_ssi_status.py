@@ -7,12 +7,16 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.cluster.clusters import EARTH
 
 from openssi.cluster.config import configuration
+from openssi.cluster.membership import serf
 from openssi.cluster.membership.cluster_view import ClusterView, observe_cluster
-from openssi.cluster.membership.load_figures import Load
+from openssi.cluster.membership.load_figures import Load, decode_load, encode_load
 from openssi.cluster.membership.serf import DOWN
+from openssi.cluster.provision import nodes
 from openssi.commands import serve_cvip, ssi_status
+from openssi.commands.record_transitions import record_transitions
 from openssi.core.errors import Error
 from openssi.core.network.listening_sockets import Port
 from openssi.core.network.network_links import NetworkLink, parse_links
@@ -87,6 +91,48 @@ def test_a_node_that_is_down_or_short_of_memory_comes_with_a_remedy(cluster_tree
         "node 1 has 10 MiB of memory left (onnode 1 top -o %MEM)",
         "node 2 is DOWN (power it on, or remove it: ssi-rmnode 2)",
     ]
+
+
+@pytest.mark.parametrize(
+    ("clocks", "expected"),
+    [
+        ((0, 2), []),
+        ((0, None), []),  # an older release
+        ((900, 900), []),  # the clock of the node that asks does not count
+        ((0, -31 * 86400), ["the clock of node 2 is 31 d 0 h behind the init node's (ssi-timesync)"]),
+        ((-90, 0), ["the clock of node 2 is 1 min 30 s ahead of the init node's (ssi-timesync)"]),
+    ],
+)
+def test_a_clock_that_differs_from_the_init_node_s_is_a_problem(
+    cluster_tree: Path, clocks: tuple[int | None, ...], expected: list[str]
+) -> None:
+    view, now = observe_cluster(cluster_tree), 1_800_000_000
+    for number, offset in enumerate(clocks, 1):
+        load = Load(number, 0.0, 2, 2, 1000, 900, 60, "6.12", 50, clock=None if offset is None else now + offset)
+        view.loads[number] = decode_load(encode_load(load), now)
+    assert [line for line in _lines(view) if "clock" in line] == expected
+
+
+@pytest.mark.parametrize("remembered", [[], [{"status": "failed", "tags": {"node": "2"}}]])
+def test_a_machine_with_the_number_of_a_removed_node_was_never_up(
+    cluster_tree: Path, remembered: list[dict[str, object]]
+) -> None:
+    def record(*others: dict[str, object]) -> ClusterView:
+        first = {"status": "alive", "tags": {"node": "1", "role": "init"}}
+        (cluster_tree / serf.MEMBERS).write_text(json.dumps({"members": [first, *others]}))
+        record_transitions(cluster_tree, settled=True)
+        return observe_cluster(cluster_tree)
+
+    for last in ("02", "03"):
+        assert record({"status": "alive", "tags": {"node": "2"}}).states[2] == serf.UP
+        assert record(*remembered).states[2] == DOWN
+        nodes.remove_node(cluster_tree, 2)
+        nodes.add_node(cluster_tree, replace(EARTH, mac=f"52:54:00:00:07:{last}"))
+        view = record(*remembered)
+        assert view.states == {1: serf.UP, 2: serf.NEVERUP}
+        assert [line for line in _lines(view) if "DOWN" in line] == []
+        assert [transition.new for transition in view.history if transition.node == 2] == [serf.NEVERUP]
+    assert [transition.id for transition in view.history] == [1, 7]
 
 
 def _lines(view: ClusterView) -> list[str]:
