@@ -83,7 +83,11 @@ give_node_its_own() {
     require_own_number
     mkdir -p /root/cluster/self /run/ssi
     mount --bind "$own" /root/cluster/self
+    # The list may have been saved on Windows while the cluster was off, so that openssi-refresh has not seen it.
+    mark=$(printf '\357\273\277') return=$(printf '\r')
     while read -r directory _ || [ -n "$directory" ]; do
+        directory=${directory#"$mark"}
+        directory=${directory%"$return"}
         case $directory in /*) ;; *) continue ;; esac
         mkdir -p "$own$directory" "/root$directory"
         mount --bind "$own$directory" "/root$directory"

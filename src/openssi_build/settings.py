@@ -362,7 +362,7 @@ def edit_settings(root: Path, table: str, values: Mapping[str, object]) -> None:
     Error, with nothing written, when the result would not have exactly these values.
     """
     path = root / "openssi.toml"
-    text = path.read_text(encoding="utf-8-sig") if path.exists() else ""
+    text = config.read_toml_text(path) if path.exists() else ""
     edited = set_toml_values(text, table, values)
     before = tomllib.loads(text)
     if tomllib.loads(edited) != {**before, table: {**before.get(table, {}), **values}}:

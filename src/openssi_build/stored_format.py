@@ -46,5 +46,5 @@ def refuse_newer_json(content: bytes | None, where: str) -> None:
 def read_numbered_toml(path: Path, schema: type[T]) -> T:
     """Read a file as config.read_toml() does; one of a format above FORMAT raises NewerFormatError, whatever keys it has."""
     with contextlib.suppress(OSError, ValueError, RecursionError):
-        refuse_newer_format(tomllib.loads(path.read_bytes().decode("utf-8-sig")), str(path))
+        refuse_newer_format(tomllib.loads(config.read_toml_text(path)), str(path))
     return config.read_toml(path, schema)

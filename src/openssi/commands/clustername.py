@@ -9,6 +9,7 @@ from openssi.cluster.config import configuration
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 
 def _parser() -> Parser:
@@ -18,10 +19,7 @@ def _parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Print the cluster's name; Error when it has none."""
     options = _parser().parse_args(argv)
-    try:
-        name = (root_directory() / configuration.NAME).read_text(encoding="utf-8", errors="replace").strip()
-    except FileNotFoundError:
-        name = ""
+    name = edited_files.read_name(root_directory() / configuration.NAME)
     if not name:
         raise Error(f"/{configuration.NAME}: the cluster has no name", hint="ssi-create asks for it")
     print(json.dumps({"name": name}) if options.json else name)

@@ -126,7 +126,7 @@ def _make(options: argparse.Namespace, root: Path, kernel: Modules, output: Path
     else:
         changed = files.write_if_changed(output, result.pieces)
     # Hooks of packages call --all several times in a row.
-    for line in result.lacking if not options.all or changed else ():
+    for line in (*result.warnings, *result.lacking) if not options.all or changed else ():
         print(f"mkinitrd: warning: {line}", file=sys.stderr)
     if options.report:
         data = json.dumps(report.summarize_initrd(content, size), indent=2) if options.json else None

@@ -6,13 +6,13 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from openssi.cluster.config import configuration
+from openssi.cluster.config import configuration, hand_edits
 from openssi.cluster.etc.changes import apply_changes
 from openssi.cluster.etc.journal import Journal
 from openssi.cluster.ha import moved_filesystems
 from openssi.cluster.nfsroot import service_address
 from openssi.cluster.provision import first_node_plan, node_directories, nodes
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
 from openssi.core.errors import Error
@@ -32,6 +32,9 @@ def main(argv: Sequence[str]) -> int:
     with configuration.lock_cluster(root):
         for line in node_directories.recover_node_directories(root):
             print(line)
+        hand_edits.normalize_files(root, print)
+        for line in hand_edits.list_edit_problems(configuration.load_cluster(root)):
+            print_warning(line)
         node_directories.make_listed_directories(root, print)
         apply_changes(root, first_node_plan.plan_upgrade(configuration.load_cluster(root)), Journal(root), print)
         _finish_failover_off(root)

@@ -15,7 +15,7 @@ from openssi.cluster.ha import failover_members
 from openssi.cluster.provision import dry_runs, node_lists, node_requests, nodes
 from openssi.cluster.provision.node_lists import ListedNode
 from openssi.cluster.provision.node_requests import NodeRequest
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt
 from openssi.core.errors import Error
@@ -48,7 +48,7 @@ def _parser(name: str = "ssi-addnode") -> Parser:
         dest="list",
         type=Path,
         metavar="FILE",
-        help="add the nodes of a list: number, MAC, address, name, or -",
+        help="add the nodes of a table, such as CSV: MAC, and number, address, name; - is standard input",
     )
     return parser
 
@@ -67,7 +67,9 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
         if options.node_number is not None or options.mac or options.ip or options.nodename or options.failover:
             parser.error("--from and --all-waiting: expected no answer but --boot-protocol")
         listed_nodes = (
-            node_lists.read_node_list(options.list) if options.list else node_lists.list_waiting_nodes(cluster)
+            node_lists.read_node_list(options.list, print_warning)
+            if options.list
+            else node_lists.list_waiting_nodes(cluster)
         )
         return _add_listed(cluster, listed_nodes, options)
     if prompt.at_console() and not options.yes and not options.dry_run:
@@ -156,7 +158,7 @@ def _request(cluster: Cluster, options: argparse.Namespace) -> NodeRequest:
     return NodeRequest(
         number=number,
         mac=mac,
-        ip=options.ip or node_requests.default_node_address(cluster, number, mac.lower()),
+        ip=options.ip or node_requests.default_node_address(cluster, number, mac),
         protocol=options.boot_protocol or "P",
         nodename=options.nodename or f"node{number}",
         failover=bool(options.failover),

@@ -14,6 +14,7 @@ from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.failover import drbd, drbd_metadata, enable, failover_state, failover_update, fence_trial
 from openssi.cluster.ha import failover_members, failover_settings, moved_filesystems, pacemaker, qdevice, quorum
 from openssi.cluster.ha.failover_settings import FailoverSettings
+from openssi.cluster.membership import node_sets
 from openssi.cluster.remote import remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -255,7 +256,7 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
             raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
     settings = present or FailoverSettings(enable.find_root_device())
     if options.witness:
-        settings = replace(settings, witnesses=tuple(cluster.find(text).number for text in options.witness))
+        settings = replace(settings, witnesses=tuple(node_sets.choose_nodes(cluster, options.witness, [], [])))
     if options.witness_host:
         settings = replace(settings, witness_host=parse_ipv4(options.witness_host))
     if options.reserve_disk:

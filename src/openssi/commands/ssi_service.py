@@ -18,6 +18,7 @@ from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi.core.text.unified_diff import text_difference
 from openssi.cvip import port_weights
 
@@ -143,11 +144,7 @@ def _scope(root: Path, text: str, excluded: Sequence[str]) -> str:
         return services.check_scope(text)
     cluster = configuration.load_cluster(root)
     try:
-        numbers = (
-            [node.number for node in cluster.nodes]
-            if text == "every"
-            else node_sets.find_nodes(cluster, text.replace(":", ","))
-        )
+        numbers = [node.number for node in cluster.nodes] if text == "every" else node_sets.find_nodes(cluster, text)
     except Error as problem:
         words = ", ".join(services.WORDS)
         raise Error(f"scope '{text}': expected {words} or nodes: {problem.message}", hint=problem.hint) from None
@@ -160,8 +157,8 @@ def _scope(root: Path, text: str, excluded: Sequence[str]) -> str:
 def _print_difference(root: Path, name: str, scope: str | None, *, now: bool) -> None:
     """Print how the administrator's file changes, and with ``now`` the command on each node."""
     path = root / services.OWN
-    text = path.read_text(errors="replace") if path.exists() else None
-    services.parse_services(text or "", f"/{services.OWN}")
+    text = edited_files.read_edited_text(path) if path.exists() else None
+    services.parse_services(text or "", f"/{services.OWN}", root)
     new = services.put_rule(text or "", name, scope)
     print("\n".join(text_difference(services.OWN, text, new) or ["nothing changes"]))
     if now:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from openssi.core.errors import Error
+from openssi.core.text import edited_files, node_notation
 
 T = TypeVar("T")
 
@@ -26,18 +27,22 @@ def read_toml(path: Path, schema: type[T]) -> T:
     """Read the TOML file ``path`` into ``schema``, a dataclass, or a NamedTuple where importing dataclasses takes too long.
 
     A key is the name of its field with hyphens for underscores. A field may be a str, int, float, bool, Path, an
-    optional one of these, ``tuple[X, ...]``, ``dict[str, X]`` or another dataclass. Raises Error with the file, table
+    optional one of these, ``tuple[X, ...]``, ``dict[str, X]`` or another dataclass. ``tuple[int, ...]`` is for nodes,
+    and also takes a set such as "2-5,9". Raises Error with the file, table
     and key if a key is unknown, missing or ill-typed, or if a ``__post_init__`` raises ValueError.
     """
     try:
-        text = path.read_bytes().decode().removeprefix("\ufeff")  # as editors of Windows save it
+        text = read_toml_text(path)
     except FileNotFoundError:
         raise Error(f"{path}: no such file", hint="expected a TOML file") from None
     except OSError as problem:
         raise Error(f"{path}: {problem.strerror}", hint="expected a file that can be read") from None
-    except UnicodeDecodeError as problem:
-        raise Error(f"{path}: not UTF-8: byte {problem.start}", hint="save it as UTF-8") from None
     return parse_toml(text, schema, str(path))
+
+
+def read_toml_text(path: Path) -> str:
+    """Return the text of the TOML file ``path`` as tomllib takes it, however it was saved; raises OSError or Error."""
+    return edited_files.read_edited_text(path, edited_files.TOML_COMMENTS)
 
 
 def parse_toml(text: str, schema: type[T], where: str) -> T:
@@ -98,6 +103,11 @@ def _value(raw: object, hint: Any, where: str, table: str, key: str) -> object:
         return _value(raw, inner, where, table, key)
     if dataclasses.is_dataclass(hint):
         return _table(raw, typing.cast(type, hint), where, place)
+    if hint == tuple[int, ...] and isinstance(raw, str):
+        try:
+            return node_notation.expand_node_numbers(raw)
+        except Error as problem:
+            raise _fail(where, table, f"key '{key}': {problem}") from None
     if origin is tuple:
         if not isinstance(raw, list):
             raise _fail(where, table, f"key '{key}': expected an array, got {_describe(raw)}")

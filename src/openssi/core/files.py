@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from typing import IO
 
 HOLDER_S = 600.0  # what the holder of a lock may take on a busy machine; after that it hangs
-_LEFT_OVER = re.compile(r"^[.#]|~$|\.(dpkg|ucf)-[a-z]+$|\.(bak|orig|rej|swp)$")  # a name such as 20-mail.sh is none
+_LEFT_OVER = re.compile(  # a name such as 20-mail.sh is none
+    r"^[.#]|~$|\.(dpkg|ucf)-[a-z]+$|\.(bak|old|orig|rej|sw[op]|tmp|save(\.[0-9]+)?)$"
+)
 # .<name>.<eight random digits> and .<name>.<pid>.<time>
 _TEMPORARY = re.compile(r"\.(.+)\.(?:[a-z0-9_]{8}|[0-9]+\.[0-9]+)", re.DOTALL)
 
@@ -139,7 +141,7 @@ def exchange_names(first: Path, second: Path) -> None:
 
 
 def is_left_over(path: Path) -> bool:
-    """Return True for a file that an editor or dpkg has left beside the real one: .x.swp, #x#, x~, x.dpkg-old, x.bak."""
+    """Return True for a file that an editor or dpkg has left beside the real one: .x.swp, #x#, x~, x.dpkg-old, x.save."""
     return _LEFT_OVER.search(path.name) is not None
 
 

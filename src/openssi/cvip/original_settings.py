@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from openssi.cluster.config.configuration import SETTINGS
+from openssi.core.text import edited_files
 
 FILE = "etc/cvip.conf"
 _ADDRESS = re.compile(r"<ip_addr>\s*([\d.]+)\s*</ip_addr>")
@@ -14,7 +15,7 @@ _ADDRESS = re.compile(r"<ip_addr>\s*([\d.]+)\s*</ip_addr>")
 def original_lines(root: Path, cvip: str | None) -> list[str]:
     """Return a line for each address of the file that is not ``cvip``, the cluster's."""
     try:
-        text = (root / FILE).read_text(errors="replace")
+        text = edited_files.read_edited_text(root / FILE, edited_files.ANYWHERE)
     except FileNotFoundError:
         return []
     lines = []

@@ -18,9 +18,10 @@ from openssi.core import files
 from openssi.core.compression import decompress_file
 from openssi.core.errors import Error
 from openssi.core.source_date import read_source_date
+from openssi.core.text import edited_files
 from openssi.initrd import module_tables
 from openssi.initrd.drivers import ChosenDrivers
-from openssi.initrd.formats import codecs, cpio
+from openssi.initrd.formats import codecs, cpio, elf
 from openssi.initrd.selection import SelectedModules, select_modules
 from openssi.kernel import modinfo
 from openssi.kernel.firmware import SUFFIXES, MissingFirmware, find_firmware, firmware_package
@@ -80,7 +81,9 @@ def plan_initrd(inputs: InitrdInputs) -> InitrdContent:
     always = list(module_tables.always_loaded(inputs.kernel, inputs.chosen, aliases))
     packed += _base(inputs, aliases, always)
     information.save()
-    packed += [cpio.file_entry(f"{_HOOKS}{name}", path.read_bytes()) for name, path in inputs.hooks.items()]
+    packed += [
+        cpio.file_entry(f"{_HOOKS}{name}", edited_files.read_script(path)) for name, path in inputs.hooks.items()
+    ]
     sources = [inputs.busybox, *modules.values(), *located.values(), *inputs.hooks.values(), *inputs.parts.rglob("*")]
     return InitrdContent(
         modules=modules,
@@ -274,8 +277,11 @@ def _age(path: Path) -> float:
 
 
 def find_busybox(root: Path) -> Path:
-    """Return the static busybox below ``root``; raises Error with its package if it is missing."""
+    """Return the static busybox below ``root``; raises Error with its package if it is missing or not static."""
     for name in ("usr/bin/busybox", "bin/busybox"):
-        if (root / name).is_file():
-            return root / name
+        if (path := root / name).is_file():
+            program = path.read_bytes()
+            if program.startswith(elf.MAGIC) and elf.parse_linkage(program, str(path)).linker:
+                raise Error(f"{path}: not static: the image has no libraries for it", hint="apt install busybox-static")
+            return path
     raise Error(f"{root / 'usr/bin/busybox'}: no such file", hint="apt install busybox-static")

@@ -9,9 +9,13 @@ from typing import NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi.kernel.modules import Modules, normalize_module_name
 
-_PCI_ID = re.compile(r"([0-9A-Fa-f]{4}):([0-9A-Fa-f]{4})")
+_PCI_ID = re.compile(r"(?:pci:|\[)?(?:0x)?([0-9A-Fa-f]{4}):(?:0x)?([0-9A-Fa-f]{4})]?")  # lspci -nn has brackets
+_LIST_NAME = re.compile(r"[A-Za-z0-9_-]+(\.conf)?")  # the rule of run-parts(8), and the suffix of modules-load.d(5)
+# Places of modules that may drive a NIC; what DKMS or a vendor has installed may be anything.
+_NIC_DRIVERS = re.compile(r"^(?!kernel/[^/]*/)|drivers/net/(?!bonding/|team/|phy/|mdio/|wireless/|netconsole|dummy)")
 # Names of removed drivers, and the driver that replaced each; the old installation guide mentions eepro100.
 RENAMED = {
     "eepro100": "e100",
@@ -48,12 +52,10 @@ class ChosenDrivers(NamedTuple):
 def parse_driver_list(text: str, where: str) -> list[DriverRequest]:
     """Return the requests of a list: one name with its options on each line; ``#`` begins a comment."""
     requests = []
-    for number, line in enumerate(text.splitlines(), 1):
-        words = line.partition("#")[0].split()
-        if words:
-            name = words[0].lstrip("?!") or words[0]
-            mark = words[0].removesuffix(name)
-            requests.append(DriverRequest(name, tuple(words[1:]), f"{where}:{number}", mark))
+    for number, words in edited_files.split_lines(text):
+        name = words[0].lstrip("?!") or words[0]
+        mark = words[0].removesuffix(name)
+        requests.append(DriverRequest(name, tuple(words[1:]), f"{where}:{number}", mark))
     return requests
 
 
@@ -62,19 +64,37 @@ def read_driver_list(path: Path) -> list[DriverRequest]:
 
     If ``path`` is a symbolic link, the directory beside its target is read first.
     """
-    lists = [path.resolve(), path] if path.is_symlink() else [path]
-    directories = [name.with_name(name.name + ".d") for name in lists]
-    names = [path, *(name for more in directories if more.exists() for name in sorted(more.iterdir()))]
     requests = []
-    for name in names:
-        if files.is_left_over(name):
-            continue
+    for name in (path, *(name for name in _list_directories(path) if _LIST_NAME.fullmatch(name.name))):
         try:
-            text = name.read_text("utf-8", "replace")
+            text = edited_files.read_edited_text(name)
         except FileNotFoundError:
             raise Error(f"{name}: no such file", hint="one driver a line; openssi-mkinitrd contains a list") from None
         requests += parse_driver_list(text, str(name))
     return requests
+
+
+def _list_directories(path: Path) -> list[Path]:
+    lists = [path.resolve(), path] if path.is_symlink() else [path]
+    directories = [name.with_name(name.name + ".d") for name in lists]
+    return [name for more in directories if more.exists() for name in sorted(more.iterdir())]
+
+
+def list_unread_files(path: Path) -> list[str]:
+    """Return a warning for each file in ``<path>.d`` that read_driver_list() leaves out, backups aside."""
+    return [
+        f"{name}: not read: expected a name of letters, digits, - and _, with .conf or no suffix"
+        for name in _list_directories(path)
+        if not _LIST_NAME.fullmatch(name.name) and not files.is_left_over(name)
+    ]
+
+
+def list_network_warnings(chosen: ChosenDrivers, kernel: Modules, where: str) -> list[str]:
+    """Return a warning about the list ``where`` if none of the drivers ``chosen`` can drive a NIC."""
+    places = (kernel.dependencies[name][0] for name in chosen.modules)
+    if chosen.builtin or any(_NIC_DRIVERS.search(place) for place in places):  # the kind of a built-in one is not known
+        return []
+    return [f"{where}: no network driver: no node can boot from the network (mkinitrd --list-drivers shows them)"]
 
 
 def choose_drivers(requests: Sequence[DriverRequest], kernel: Modules) -> ChosenDrivers:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 POINTS = ("before-network", "before-root")  # initrd/init runs them there
 
@@ -29,7 +30,7 @@ def check_hook_syntax(hook: Path) -> None:
     """Raise Error with the file and line if ``hook`` is no shell script."""
     from openssi.core import run  # few images have hooks
 
-    code, _, err = run.run_status(["sh", "-n", hook], timeout=run.PATIENCE_S)
+    code, _, err = run.run_status(["sh", "-n"], input=edited_files.read_script(hook), timeout=run.PATIENCE_S)
     if code != 0:
         lines = err.decode("utf-8", "replace").splitlines() or ["syntax error"]
-        raise Error(f"not a shell script: {lines[0]}")
+        raise Error(f"not a shell script: {hook}: {lines[0].removeprefix('sh: ')}")

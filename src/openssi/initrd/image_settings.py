@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi.initrd.formats.codecs import CODECS
 
 FILE = "mkinitrd.conf"
@@ -35,7 +36,7 @@ def read_image_settings(directory: Path) -> ImageSettings:
 
 def _read_file(path: Path) -> ImageSettings:
     try:
-        lines = path.read_text("utf-8", "replace").splitlines()
+        lines = edited_files.read_edited_text(path).split("\n")
     except FileNotFoundError:
         return ImageSettings()
     if all(line.lstrip().startswith("#") or not line.strip() for line in lines):

@@ -30,6 +30,7 @@ class PackedImage(NamedTuple):
     notes: tuple[str, ...]
     lacking: tuple[str, ...]
     pieces: list[bytes]
+    warnings: tuple[str, ...] = ()  # about the driver list
 
     @property
     def image(self) -> bytes:
@@ -84,9 +85,11 @@ def pack_image(root: Path, kernel: Modules, configuration: Path, settings: Image
     _require_usable(root, kernel.version, settings.compress)
     firmware = tuple(firmware_directories(root, kernel.version))
     cache = root / _CACHE
+    listing = configuration / "modules"
+    chosen = drivers.choose_drivers(drivers.read_driver_list(listing), kernel)
     inputs = assembly.InitrdInputs(
         kernel=kernel,
-        chosen=drivers.choose_drivers(drivers.read_driver_list(configuration / "modules"), kernel),
+        chosen=chosen,
         busybox=assembly.find_busybox(root),
         parts=root / _PARTS,
         hooks=find_hooks(configuration / "hooks"),
@@ -105,7 +108,9 @@ def pack_image(root: Path, kernel: Modules, configuration: Path, settings: Image
     if lacking and settings.strict:
         raise Error("strict: " + "; ".join(lacking))
     early = _microcode(root, firmware) if AUTO in settings.microcode else b""
-    return PackedImage(content, inputs.chosen.notes, lacking, [early, *assembly.list_initrd_pieces(inputs, content)])
+    pieces = [early, *assembly.list_initrd_pieces(inputs, content)]
+    warnings = [*drivers.list_unread_files(listing), *drivers.list_network_warnings(chosen, kernel, str(listing))]
+    return PackedImage(content, chosen.notes, lacking, pieces, tuple(warnings))
 
 
 def _require_usable(root: Path, version: str, codec: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster.config import clustertab, configuration
+from openssi.cluster.config import configuration, machine_tables
 from openssi.core.errors import Error
 from openssi.core.network.addresses import parse_ipv4
 from openssi.netboot import media
@@ -47,7 +47,7 @@ class MediumRequest:
             raise Error(
                 f"boot medium: node {self.node}: expected --table", hint="--table /etc/clustertab of its init node"
             )
-        rows = {row.number: row for row in clustertab.read_clustertab(self.table)}
+        rows = {row.number: row for row in machine_tables.read_table_nodes(self.table)}
         row = rows.get(self.node)
         if row is None:
             raise Error(f"{self.table}: no node {self.node} (there are: {', '.join(map(str, rows))})")

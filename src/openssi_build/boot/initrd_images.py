@@ -92,7 +92,7 @@ def _make(project: Project, settings: InitrdSettings, out: Path) -> InitrdResult
     lacking = list(report.missing_firmware_lines(content.missing))
     if settings.strict and (problems or lacking):
         raise Error(f"openssi.toml: initrd '{settings.name}': strict: " + "; ".join([*problems, *lacking]))
-    for line in (*problems, *lacking):
+    for line in (*drivers.list_network_warnings(inputs.chosen, inputs.kernel, "drivers"), *problems, *lacking):
         project.say(f"warning: initrd '{settings.name}': {line}")
     directory = out / settings.name
     directory.mkdir(parents=True, exist_ok=True)

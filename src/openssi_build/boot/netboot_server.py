@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
-from openssi.cluster.config import clustertab
+from openssi.cluster.config import machine_tables
 from openssi.core import files, run
 from openssi.core.errors import Error
 from openssi.core.network.network_links import NetworkLink, list_links
@@ -65,7 +65,7 @@ def serve_netboot_images(project: Project, interface: str, nodes: Path | None) -
         raise Error("inv serve-netboot: DHCP and TFTP have ports that only root may open", hint="run it as root")
     links = list_links()
     boot_network = find_interconnect(interface, links, project.platform)
-    rows = clustertab.read_clustertab(nodes) if nodes else []
+    rows = machine_tables.read_table_nodes(nodes, project.say) if nodes else []
     for row in rows:
         if IPv4Address(row.ip) not in boot_network.subnet:
             raise Error(

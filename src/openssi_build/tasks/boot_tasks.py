@@ -30,7 +30,7 @@ def netboot_images(project: Project) -> None:
         "mac": "the machine's hardware address (several with commas), instead of a node",
         "ip": "its address with the prefix: 10.1.0.2/24; a node's default is the cluster's if --table lies in its root, else 24",
         "server": "the boot server's address; by default that of the table's first init node",
-        "table": "the cluster's /etc/clustertab",
+        "table": "the cluster's /etc/clustertab, or a table such as CSV",
         "kind": "etherboot.dsk, etherboot.usb or etherboot.iso; by default all",
         "console": "the serial line of its loaders, as the kernel has it: ttyS1,9600; by default ttyS0,115200",
     }
@@ -72,7 +72,10 @@ def verify_netboot(
 
 @task(
     word="interface",
-    help={"interface": "the interface with the machines; it must have an address", "table": "a clustertab"},
+    help={
+        "interface": "the interface with the machines; it must have an address",
+        "table": "a clustertab, or a table such as CSV",
+    },
 )
 def serve_netboot(project: Project, interface: str, table: Path | None = None) -> None:
     """Serve out/netboot by DHCP, TFTP and HTTP, as root."""

@@ -105,7 +105,7 @@ def snapshot(record: str | None) -> Callable[[Path], None]:
         ("snapshots", settings("repository = 3\n"), "{top}/openssi.toml: repository: expected a table, got an integer (3)"),
         ("snapshots", settings('[repository]\nkeep = "3"\n'), "{top}/openssi.toml: repository: key 'keep': expected an"),
         ("snapshots", settings('[repository]\nsuite = "trixy"\n'), "{top}/openssi.toml: repository: key 'suite': 'trixy' is"),
-        ("snapshots", settings_in_latin1, "{top}/openssi.toml: not UTF-8: byte 24 (save it as UTF-8)"),
+        ("snapshots", settings_in_latin1, "{top}/openssi.toml: line 2: not UTF-8 (save it as UTF-8)"),
         ("snapshots", settings_are_a_directory, "{top}/openssi.toml: Is a directory (expected a file that can be read)"),
         ("snapshots", settings_are_a_loop, "{top}/openssi.toml: Too many levels of symbolic links (expected a file"),
         ("snapshots", no_settings, "{top}/openssi.toml: no such file"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
 
 from openssi.core import run
@@ -16,9 +17,18 @@ def make_node_tree(root: Path) -> Path:
     """Make the directories and helpers that the scripts expect in ``root``, and return it."""
     for directory in ("etc/openssi", "run/ssi", "usr/lib/openssi", "usr/lib/systemd/system", "etc/systemd/system"):
         (root / directory).mkdir(parents=True)
-    for name in ("agent-key", "every-node"):
+    for name in ("agent-key", "every-node", "service-rules"):
         (root / f"usr/lib/openssi/{name}").symlink_to(NODE / f"usr/lib/openssi/{name}")
+    add_plain_table(root)
     return root
+
+
+def add_plain_table(root: Path) -> None:
+    """Give the tree ``root`` the program plain-table, run by the Python of the tests."""
+    program = root / "usr/lib/openssi/plain-table"
+    stub = NODE / "usr/lib/openssi/plain-table"
+    program.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT / "src"} exec {sys.executable} {stub} "$@"\n')
+    program.chmod(0o755)
 
 
 def as_node(root: Path, number: int, role: str) -> None:

@@ -80,7 +80,7 @@ def masked_on_a_node(tree: Path, directory: Path) -> set[str]:
     """Return the units that openssi-generator masks on node 2, with the policy of the packages; ``directory`` is for its output."""
     for path in ("run/ssi", "usr/lib/openssi"):
         (tree / path).mkdir(parents=True, exist_ok=True)
-    for name in ("services", "every-node"):
+    for name in ("services", "every-node", "service-rules"):
         (tree / "usr/lib/openssi" / name).write_text((ROOT / "node/tools/usr/lib/openssi" / name).read_text())
     (tree / "run/ssi/nodenum").write_text("2\n")
     (tree / "run/ssi/role").write_text("node\n")

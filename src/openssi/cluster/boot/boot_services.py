@@ -9,7 +9,7 @@ from pathlib import Path
 
 from openssi.cluster.boot import bonded_nodes, kernel_choice
 from openssi.cluster.boot.kernel_choice import KernelSettings
-from openssi.cluster.config import configuration
+from openssi.cluster.config import configuration, hand_edits
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.etc import derived_files
 from openssi.cluster.etc.changes import apply_changes
@@ -34,6 +34,7 @@ def sync_boot_server(
     Nodes boot the kernels of ``settings``, by default those that are chosen; ``say`` gets a line for each
     change of kernel, and warnings about new entries. The caller holds the cluster lock.
     """
+    hand_edits.require_valid_addresses(cluster)
     images = kernel_images.find_kernel_images(cluster.root)
     settings = settings or kernel_choice.current_settings(cluster, images)
     plan = _plan(cluster, images, settings)

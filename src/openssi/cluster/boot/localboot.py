@@ -9,7 +9,7 @@ from pathlib import Path
 
 from openssi.cluster.boot import kernel_choice
 from openssi.cluster.boot.root_disk_boot import has_own_network
-from openssi.cluster.config import configuration, fstab
+from openssi.cluster.config import configuration, fstab, plain_tables
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.etc import derived_files
@@ -99,7 +99,7 @@ def list_shared_filesystems(cluster: Cluster, node: Node) -> list[str]:
     """Return the filesystems that another node than ``node`` mounts, or may get with the root; a disk that both reach shows them here, too."""
     settings = failover_settings.read_failover_settings(cluster.root)
     names = {settings.device} if settings else set()
-    for entry in fstab.parse_fstab(files.read_text_or_empty(cluster.root / "etc/fstab")):
+    for entry in fstab.parse_fstab(plain_tables.read_plain_table(cluster.root)):
         owners = (entry.nodes or str(cluster.init_node.number)).split(":")
         # Each node may have a disk of its own with one label.
         foreign = entry.device.startswith("UUID=") and {"*", str(node.number)}.isdisjoint(owners)
@@ -112,7 +112,7 @@ def list_root_names(cluster: Cluster, node: Node) -> list[str]:
     """Return the names, UUID=… or the like, of the partition that ``node`` may see and from which the first node starts without root failover."""
     settings = failover_settings.read_failover_settings(cluster.root)
     if settings is None:
-        entries = fstab.parse_fstab(files.read_text_or_empty(cluster.root / "etc/fstab"))
+        entries = fstab.parse_fstab(plain_tables.read_plain_table(cluster.root))
         return [entry.device.replace('"', "") for entry in entries if entry.point == "/" and "=" in entry.device]
     if not settings.copies:
         return [settings.device]

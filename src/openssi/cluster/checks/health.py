@@ -14,13 +14,14 @@ from pathlib import Path
 from openssi.cluster.boot import boot_services, localboot
 from openssi.cluster.cdsl import cdsl, link_repair
 from openssi.cluster.checks import failover_checks, shared_root
-from openssi.cluster.config import configuration, fstab, interfaces
+from openssi.cluster.config import configuration, fstab, hand_edits, interfaces, plain_tables
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.etc import derived_files
 from openssi.cluster.ha import failover_settings
 from openssi.cluster.nfsroot import service_address
 from openssi.cluster.nfsroot.service_address import CardAddress
 from openssi.cluster.provision import dry_runs
+from openssi.cluster.provision.answers import check_hostname
 from openssi.cluster.provision.first_node_plan import ON_ROOT
 from openssi.core import files, run
 from openssi.core.errors import Error
@@ -166,6 +167,22 @@ def _check_files(cluster: Cluster) -> Iterator[Problem]:
         yield Problem("dhcp", f"{lease.ip} is leased to {lease.mac}, contrary to the node table", _REFRESH)
 
 
+def edit_problems(cluster: Cluster) -> Iterator[Problem]:
+    """Yield a problem for each edit by hand that a command would have refused, or that does not do what it says."""
+    try:
+        hand_edits.require_valid_addresses(cluster)
+    except Error as problem:
+        yield Problem("edits", str(problem), "correct the line: until then no derived file is renewed", critical=True)
+    for number, name in cluster.names.items():
+        try:
+            check_hostname(name)
+        except ValueError as problem:
+            yield Problem(
+                "edits", f"/cluster/node{number}/etc/nodename: {problem}", f"ssi-chnode {number} --nodename NAME"
+            )
+    yield from (Problem("edits", line) for line in hand_edits.list_edit_problems(cluster))
+
+
 def boot_tree_problems(cluster: Cluster) -> Iterator[Problem]:
     """Yield a problem if the tree that nodes boot from is not what ssi-ksync would write."""
     try:
@@ -249,7 +266,7 @@ def port_problem(port: str, program: str, address: str) -> Problem:
 
 
 def _check_mounts(cluster: Cluster) -> Iterator[Problem]:
-    table = files.read_text_or_empty(cluster.root / "etc/fstab")
+    table = plain_tables.read_plain_table(cluster.root)
     yield from mount_problems((cluster.root / "proc/self/mountinfo").read_bytes().decode(errors="replace"), table)
 
 
@@ -398,6 +415,7 @@ _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
     "addresses": _check_addresses,
     "units": _check_units,
     "files": _check_files,
+    "edits": edit_problems,
     "links": link_problems,
     "resolver": lambda cluster: resolver_problems(cluster.root),
     "rules": rule_problems,

@@ -1,18 +1,19 @@
 """/etc/clustertab: one line a node, six columns separated by tabs, in the format of OpenSSI 1.x.
 
 The columns are number, address on the interconnect, MAC (or several with commas: any of these cards boots the node), network boot protocol (P = PXE, E = Etherboot), init flag
-(1 for a node that can be the init node, else 0), local boot device or ``-``. Lines that begin with ``#`` are comments.
+(1 for a node that can be the init node, else 0), local boot device or ``-``. ``#`` begins a comment.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.core.errors import Error
 from openssi.core.network.addresses import parse_ipv4, parse_macs
+from openssi.core.text import edited_files
 
 HIGHEST = 125
 HEADER = "# number\taddress\tMAC\tboot\tinit\tdevice\n"
@@ -68,36 +69,42 @@ def check_boot_device(text: str) -> str:
     return text
 
 
-def parse_clustertab(text: str, where: str = "clustertab") -> list[Node]:
-    """Return the nodes of the table ``text``, sorted by number; Error names ``where`` and the line of the first fault."""
+def parse_clustertab(text: str, where: str = "clustertab", check: Callable[[Node], None] | None = None) -> list[Node]:
+    """Return the nodes of the table ``text``, sorted by number; Error names ``where`` and the line of the first fault.
+
+    ``check`` may refuse a node by a ValueError.
+    """
+    return parse_node_lines(edited_files.split_lines(text), where, check)
+
+
+def parse_node_lines(
+    lines: Iterable[tuple[int, list[str]]], where: str, check: Callable[[Node], None] | None = None
+) -> list[Node]:
+    """Return the nodes of ``lines``, each a line number with the table's columns, as parse_clustertab() does."""
     nodes: dict[int, Node] = {}
-    lines: dict[str, int] = {}
-    for line_number, line in _numbered_lines(text):
+    taken: dict[str, int] = {}
+    for line_number, columns in lines:
         try:
-            node = _parse_line(line)
+            node = _parse_columns(columns)
             for value in (
                 f"number {node.number}",
                 f"address {node.ip}",
                 *(f"MAC {mac}" for mac in node.mac.split(",")),
             ):
-                if value in lines:
-                    raise ValueError(f"{value} is taken by line {lines[value]}")
-                lines[value] = line_number
+                if value in taken:
+                    raise ValueError(f"{value} is taken by line {taken[value]}")
+                taken[value] = line_number
+            if check:
+                check(node)
         except ValueError as problem:
             raise Error(f"{where}: line {line_number}: {problem}") from None
         nodes[node.number] = node
     return [nodes[key] for key in sorted(nodes)]
 
 
-def _numbered_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield ``(line number, line)`` of each line that is neither empty nor a comment."""
-    for line_number, line in enumerate(text.split("\n"), 1):
-        if line.strip(" \t\r") and not line.startswith("#"):
-            yield line_number, line
-
-
-def _parse_line(line: str) -> Node:
-    columns = line.split()
+def _parse_columns(columns: list[str]) -> Node:
+    if len(columns) == _COLUMNS - 1:  # OpenSSI 1.x leaves the device empty
+        columns = [*columns, "-"]
     if len(columns) != _COLUMNS:
         raise ValueError(f"{len(columns)} columns: expected number, address, MAC, P or E, 1 or 0, device or -")
     if columns[4] not in ("0", "1"):
@@ -106,7 +113,7 @@ def _parse_line(line: str) -> Node:
         number=parse_node_number(columns[0]),
         ip=parse_ipv4(columns[1]),
         mac=parse_macs(columns[2]),
-        protocol=check_boot_protocol(columns[3]),
+        protocol=check_boot_protocol(columns[3].upper()),
         initnode=columns[4] == "1",
         bootdev=None if columns[5] == "-" else check_boot_device(columns[5]),
     )
@@ -115,13 +122,17 @@ def _parse_line(line: str) -> Node:
 def read_clustertab(path: Path) -> list[Node]:
     """Return the nodes in the file ``path``, sorted by number; Error when it is missing or a line is faulty."""
     try:
-        return parse_clustertab(path.read_bytes().decode(), str(path))
+        return parse_clustertab(edited_files.read_edited_text(path), str(path))
     except FileNotFoundError:
         raise Error(f"{path}: no such file", hint="not a cluster yet: run ssi-create") from None
-    except UnicodeDecodeError as problem:
-        raise Error(
-            f"{path}: not UTF-8: byte {problem.start}", hint="restore it from a backup, or correct that line"
-        ) from None
+
+
+def normalize_clustertab(text: str, where: str = "clustertab") -> str:
+    """Return the table ``text`` with each line that a shell would read differently spelled as Node.line; comments are kept."""
+    for node in parse_clustertab(text, where):
+        if not re.search(r"(?m)^[ \t]*" + r"[ \t]+".join(map(re.escape, node.line.split())) + r"(?![^ \t\n])", text):
+            text = _replace_line(text, node.number, node.line)
+    return text
 
 
 def put_node_line(text: str, node: Node) -> str:
@@ -138,8 +149,11 @@ def drop_node_line(text: str, number: int) -> str:
 
 
 def _replace_line(text: str, number: int, new: str) -> str:
-    """Return the table ``text`` with ``new`` in place of the line of node ``number``."""
+    """Return the table ``text`` with ``new`` in place of the line of node ``number``; its comment stays with ``new``."""
     parse_clustertab(text)
-    replaced = {line_number for line_number, line in _numbered_lines(text) if line.split()[0] == str(number)}
     lines = re.findall(r"[^\n]*\n|[^\n]+", text)
-    return "".join(new if line_number in replaced else line for line_number, line in enumerate(lines, 1))
+    for line_number, columns in edited_files.split_lines(text):
+        if columns[0] == str(number):
+            _, mark, comment = lines[line_number - 1].rstrip().partition("#")
+            lines[line_number - 1] = f"{new.rstrip()}\t#{comment}\n" if new and mark else new
+    return "".join(lines)

@@ -22,6 +22,7 @@ from openssi.cluster.config.clustertab import Node
 from openssi.core import config, files
 from openssi.core.errors import Error
 from openssi.core.network.addresses import parse_interface, parse_ipv4
+from openssi.core.text import edited_files
 
 TABLE = "etc/clustertab"
 NAME = "etc/clustername"
@@ -126,6 +127,14 @@ def check_interconnect_address(text: str, network: IPv4Network) -> str:
     return address
 
 
+def check_node_address(cluster: Cluster, text: str) -> str:
+    """Return ``text`` as an address that a node of ``cluster`` may have, taken or not; ValueError otherwise."""
+    address = check_interconnect_address(text, cluster.interconnect)
+    if address in (cluster.service_address, cluster.settings.cvip):
+        raise ValueError(f"address {address}: belongs to the cluster; expected an unused one")
+    return address
+
+
 @dataclass(frozen=True)
 class Cluster:
     """A cluster's configuration; for the nodes that are up see membership."""
@@ -183,11 +192,7 @@ class Cluster:
 
     def name_of(self, number: int) -> str:
         """Return the name of node ``number`` from its /etc/nodename, ``node<N>`` when it has none."""
-        path = node_directory(self.root, number) / "etc/nodename"
-        try:
-            return path.read_text(encoding="utf-8", errors="replace").strip() or f"node{number}"
-        except (FileNotFoundError, NotADirectoryError):
-            return f"node{number}"
+        return edited_files.read_name(node_directory(self.root, number) / "etc/nodename") or f"node{number}"
 
     def node(self, number: int) -> Node:
         """Return node ``number``; Error when the table has none."""
@@ -233,12 +238,10 @@ def node_directory(root: Path, number: int) -> Path:
 def list_node_directories(root: Path) -> list[str]:
     """Return the directories, without the leading slash, of which the initrd mounts the node's own."""
     path = root / PERNODE
-    text = (
-        path.read_text(errors="replace")
-        if path.exists()
-        else "".join(f"/{directory}\n" for directory in OWN_DIRECTORIES)
-    )
-    words = (line.partition("#")[0].strip() for line in text.splitlines())
+    if not path.exists():
+        return list(OWN_DIRECTORIES)
+    # The first word of a line, as the initrd reads it.
+    words = (word for line in edited_files.read_edited_text(path).split("\n") for word in line.split()[:1])
     return [word.strip("/") for word in words if word.startswith("/") and ".." not in word.split("/")]
 
 
@@ -256,11 +259,7 @@ def load_cluster(root: Path) -> Cluster:
     """Return the configuration of the cluster on the tree ``root``; Error when there is none or a file is faulty."""
     nodes = clustertab.read_clustertab(root / TABLE)
     settings = load_cluster_settings(root).settings
-    try:
-        name = (root / NAME).read_text(encoding="utf-8", errors="replace").strip()
-    except FileNotFoundError:
-        name = ""
-    return Cluster(root, name, tuple(nodes), settings)
+    return Cluster(root, edited_files.read_name(root / NAME), tuple(nodes), settings)
 
 
 def load_cluster_settings(root: Path) -> Cluster:

@@ -1,6 +1,7 @@
 """One /etc/fstab for all nodes: the option ``x-ssi.node=`` says which nodes mount a line.
 
 ``N`` is one node, ``N:M`` nodes in the order of preference, ``*`` every node; a line without it is the init node's.
+plain_tables turns every other set of nodes into this form.
 """
 
 from __future__ import annotations
@@ -18,8 +19,11 @@ _MOVES = "chard"  # "cluster hard mount" of OpenSSI
 _EVERYWHERE = {"proc", "sysfs", "tmpfs", "devpts", "devtmpfs", "debugfs", "tracefs", "configfs", "securityfs", "mqueue"}
 _REMOVABLE = re.compile(r"/dev/(sr|cdrom|fd|floppy)\w*")
 _EXPORTABLE = {"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs"}
-# Those that systemd takes for filesystems of the network, too; lines-here has the same.
-_REMOTE = re.compile(r"(fuse\.)?(afs|ceph|cifs|davfs|gfs2?|glusterfs|lustre|nfs4?|ocfs2|orangefs|pvfs2|smb3|sshfs)")
+# Filesystems of the network, even without _netdev; lines-here has the same.
+_REMOTE = re.compile(
+    r"(fuse\.)?(afs|beegfs|ceph|cifs|davfs|gfs2?|glusterfs|gpfs|lustre|nfs4?|ocfs2|orangefs|pvfs2|smb3|sshfs)"
+)
+_BLOCK_DEVICE = re.compile(r"/(?!/)|[A-Z]+=")
 _SHARED = {"swap", "tmpfs", "proc", "sysfs", "devpts"}  # each node of a line has its own; lines-here has the same
 _FIELD = re.compile(r"\S+")
 # spec, file, vfstype, options: fstab(5)
@@ -40,7 +44,7 @@ class FstabEntry:
     @property
     def nodes(self) -> str | None:
         """The value of ``x-ssi.node=`` or ``node=``, None without it."""
-        return next((match[1] for option in self.options if (match := _NODES.fullmatch(option))), None)
+        return next((match[1] for option in reversed(self.options) if (match := _NODES.fullmatch(option))), None)
 
     @property
     def binds(self) -> bool:
@@ -50,7 +54,14 @@ class FstabEntry:
     @property
     def remote(self) -> bool:
         """True for a filesystem that another machine serves, such as NFS."""
-        return _REMOTE.fullmatch(self.kind) is not None
+        # A disk behind iSCSI has _netdev too, and a dataset of ZFS is on a disk.
+        served = "_netdev" in self.options and self.kind != "zfs" and not _BLOCK_DEVICE.match(self.device)
+        return served or _REMOTE.fullmatch(self.kind) is not None
+
+    @property
+    def shared(self) -> bool:
+        """True if each node of a list mounts it; a disk is the first one's."""
+        return self.remote or self.binds or self.kind in _SHARED
 
     @property
     def moves(self) -> bool:
@@ -59,7 +70,7 @@ class FstabEntry:
 
 
 def _parse_line(line: str) -> FstabEntry | None:
-    words = line.split()
+    words = line.removeprefix("\ufeff").split()
     if len(words) < _OPTIONS or words[0].startswith("#"):
         return None
     options = words[_OPTIONS].split(",") if len(words) > _OPTIONS else []
@@ -87,14 +98,14 @@ def _mark_line(line: str, number: int) -> str:
     option = OPTION + ("*" if entry.kind in _EVERYWHERE or entry.binds or removable else str(number))
     fields = list(_FIELD.finditer(line))
     if len(fields) == _OPTIONS:
-        return line.rstrip() + f"\tdefaults,{option}"
+        return line.rstrip() + f"\tdefaults,{option}" + ("\r" if line.endswith("\r") else "")
     end = fields[_OPTIONS].end()
     return f"{line[:end]},{option}{line[end:]}"
 
 
 def unmark_fstab(text: str) -> str:
     """Return ``text`` without any ``x-ssi.node=``."""
-    return re.sub(rf"(?m)^(?![ \t]*#)(.*?),{re.escape(OPTION)}[\d:*]+(?=[,\s]|$)", r"\1", text)
+    return re.sub(rf"(?m)^(?![ \t]*#)(.*?),{re.escape(OPTION)}[^,\s]+", r"\1", text)
 
 
 def restore_fstab(current: str, original: str, number: int) -> str:
@@ -144,7 +155,7 @@ def unshared_mount_points(text: str, exported: Iterable[str], mountinfo: str) ->
     for point, kind in mounts:
         remote = _REMOTE.fullmatch(kind) is not None
         if line := lines.get(point):
-            everywhere = line.nodes == "*" and (remote or line.binds)
+            everywhere = line.nodes == "*" and (remote or line.remote or line.binds)
         else:
             everywhere = remote and f"{point}/".startswith(automounts)
         if everywhere or kind == "autofs":
@@ -177,7 +188,7 @@ def _mounted_at_boot(text: str, number: int) -> list[FstabEntry]:
 def add_swap_line(text: str, device: str, number: int) -> str:
     """Return ``text`` with ``device`` as swap of node ``number``; Error when another line of that node has the device."""
     for entry in parse_fstab(text):
-        if entry.device == device and entry.nodes in (None, "*", str(number)):
+        if entry.device == device and (entry.nodes in (None, "*") or str(number) in (entry.nodes or "").split(":")):
             if entry.kind == "swap" and entry.nodes == str(number):
                 return text
             raise Error(f"/etc/fstab: {device} is used already: {entry.kind} on {entry.point}", hint="edit that line")
@@ -206,7 +217,7 @@ def drop_node_from_table(text: str, number: int, place: int = _OPTIONS) -> str:
 
 def _drop_from_line(line: str, number: str, place: int) -> str:
     fields = list(_FIELD.finditer(line))
-    if len(fields) <= place or fields[0][0].startswith("#"):
+    if len(fields) <= place or fields[0][0].lstrip("\ufeff").startswith("#"):
         return line
     options = fields[place][0].split(",")
     for at, option in enumerate(options):
@@ -215,7 +226,7 @@ def _drop_from_line(line: str, number: str, place: int) -> str:
             first, *rest = match[1].split(":")
             entry = _parse_line(line) if place == _OPTIONS else None
             # A disk belongs to the first node that is named: the next one would mount, or format, its own.
-            shared = entry and (entry.remote or entry.binds or entry.moves or entry.kind in _SHARED)
+            shared = entry and (entry.shared or entry.moves)
             others = [node for node in (first, *rest) if node != number]
             if not others or (first == number and not shared):
                 return ""

@@ -1,18 +1,20 @@
 """The policy of which unit runs on which node: /usr/lib/openssi/services, overridden by /etc/openssi/services.
 
-openssi-generator reads the same two files when a node boots; this module is for showing and changing them.
+openssi-generator reads the same two files when a node boots, and calls plain-table unless each line is plain.
 """
 
 from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from openssi.cluster.config.clustertab import parse_node_number
+from openssi.cluster.config.stored_sets import StoredSets
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 SHIPPED = "usr/lib/openssi/services"
 OWN = "etc/openssi/services"
@@ -72,30 +74,56 @@ def is_enabled(root: Path, unit: str) -> bool:
     return any((directory / unit).is_symlink() for pattern in directories for directory in root.glob(pattern))
 
 
-def check_scope(text: str) -> str:
-    """Return ``text`` as a scope: every, init, once, none or node numbers between colons; Error otherwise."""
-    if text in WORDS:
-        return text
+def check_scope(text: str, sets: StoredSets | None = None) -> str:
+    """Return ``text``, a word or a set of nodes, as a scope: every, init, once, none or node numbers between colons.
+
+    Error otherwise; without ``sets`` also for the name of a node.
+    """
+    if text.lower() in WORDS:
+        return text.lower()
     try:
-        return ":".join(str(number) for number in sorted({parse_node_number(part) for part in text.split(":")}))
-    except ValueError:
-        raise Error(f"scope '{text}': expected {', '.join(WORDS)} or node numbers such as 2:3") from None
+        return ":".join(map(str, sorted((sets or StoredSets()).expand(text))))
+    except Error as problem:
+        raise Error(
+            f"scope '{text}': expected {', '.join(WORDS)} or node numbers such as 2:3: {problem.message}"
+        ) from None
 
 
-def parse_services(text: str, where: str) -> list[ServiceRule]:
-    """Return the rules of the file ``where`` with the content ``text``; Error names file and line of the first bad one."""
-    rules = []
-    for line_number, line in enumerate(text.split("\n"), 1):
-        words = line.split()
-        if not words or words[0].startswith("#"):
-            continue
-        try:
-            if len(words) != 2:
-                raise Error(f"'{line.strip()}': expected UNIT SCOPE, such as 'cron.service every'")
-            rules.append(ServiceRule(check_unit(words[0]), check_scope(words[1]), where))
-        except Error as problem:
-            raise Error(f"{where}: line {line_number}: {problem}") from None
-    return rules
+def parse_services(text: str, where: str, root: Path | None = None) -> list[ServiceRule]:
+    """Return the rules of the file ``where`` with the content ``text``; Error names file and line of the first bad one.
+
+    Names of nodes are those of the cluster in ``root``.
+    """
+    sets = StoredSets(root)
+    return [_parse_rule(words, where, line, sets) for line, words in edited_files.split_lines(text)]
+
+
+def _parse_rule(words: list[str], where: str, line: int, sets: StoredSets) -> ServiceRule:
+    try:
+        if len(words) < 2 or (len(words) > 2 and words[1].lower() in WORDS):
+            raise Error(f"'{' '.join(words)}': expected UNIT SCOPE, such as 'cron.service every'")
+        return ServiceRule(check_unit(words[0]), check_scope(" ".join(words[1:]), sets), where)
+    except Error as problem:
+        raise Error(f"{where}: line {line}: {problem}") from None
+
+
+def list_boot_rules(root: Path, warn: Callable[[str], None]) -> Iterator[ServiceRule]:
+    """Yield the rules of both files for a node that boots; ``warn`` gets a line for each faulty one, which is left out.
+
+    If that one is the only rule of its unit, the unit runs nowhere.
+    """
+    sets, units = StoredSets(root), set()
+    for name in (SHIPPED, OWN):
+        text = edited_files.read_edited_text_or_empty(root / name, edited_files.ANYWHERE)
+        for line, words in edited_files.split_lines(text):
+            unit = _add_suffix(words[0])
+            try:
+                yield _parse_rule(words, f"/{name}", line, sets)
+            except Error as problem:
+                warn(str(problem))
+                if len(words) > 1 and unit not in units and _UNIT.fullmatch(unit):
+                    yield ServiceRule(unit, "none", f"/{name}")
+            units.add(unit)
 
 
 def load_services(root: Path) -> dict[str, ServiceRule]:
@@ -111,11 +139,8 @@ def load_shipped_services(root: Path) -> dict[str, ServiceRule]:
 def _load(root: Path, *names: str) -> dict[str, ServiceRule]:
     rules: dict[str, ServiceRule] = {}
     for name in names:
-        try:
-            text = (root / name).read_text(errors="replace")
-        except FileNotFoundError:
-            continue
-        rules.update({rule.unit: rule for rule in parse_services(text, f"/{name}")})
+        text = edited_files.read_edited_text_or_empty(root / name)
+        rules.update({rule.unit: rule for rule in parse_services(text, f"/{name}", root)})
     return rules
 
 
@@ -127,22 +152,22 @@ def put_rule(text: str, unit: str, scope: str | None) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def drop_node_from_rules(text: str, number: int) -> str:
+def drop_node_from_rules(text: str, number: int, root: Path | None = None) -> str:
     """Return the administrator's file ``text`` without node ``number``; a unit that ran there alone runs nowhere: ``none``."""
-    lines = []
-    for line in text.splitlines():
-        words = line.split()
-        if len(words) == 2 and not words[0].startswith("#") and str(number) in words[1].split(":"):
-            others = [node for node in words[1].split(":") if node != str(number)]
-            line = f"{words[0]} {':'.join(others) or 'none'}"
-        lines.append(line)
-    return "".join(f"{line}\n" for line in lines)
+    lines, sets = text.split("\n"), StoredSets(root)
+    for line, (unit, *words) in edited_files.split_lines(text):
+        scope = " ".join(words)
+        if scope.lower() not in (*WORDS, "@all") and sets.depends_on(scope, number):
+            others = [str(node) for node in sets.expand(scope) if node != number]
+            _, mark, comment = lines[line - 1].partition("#")
+            lines[line - 1] = f"{unit} {':'.join(others) or 'none'}" + (f"  #{comment}" if mark else "")
+    return "\n".join(lines)
 
 
 def change_rule(root: Path, unit: str, scope: str | None) -> None:
     """Set the administrator's rule for ``unit`` to ``scope``, or remove it when None; Error if the file is faulty."""
     path = root / OWN
-    text = path.read_text() if path.exists() else ""
-    parse_services(text, f"/{OWN}")
+    text = edited_files.read_edited_text_or_empty(path)
+    parse_services(text, f"/{OWN}", root)
     path.parent.mkdir(parents=True, exist_ok=True)
     files.write_if_changed(path, put_rule(text, unit, scope))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from openssi.cluster.config import fstab
+from openssi.cluster.config import fstab, hand_edits, plain_tables
 from openssi.cluster.config.configuration import SETTINGS, Cluster
 from openssi.cluster.etc import blocks
 from openssi.cluster.etc.changes import Change, FileChange, apply_changes
@@ -110,7 +110,7 @@ def has_current_exports(cluster: Cluster) -> bool:
 
 
 def _exported_points(cluster: Cluster) -> list[str]:
-    points = fstab.exported_mount_points(read_text_or_empty(cluster.root / "etc/fstab"), cluster.init_node.number)
+    points = fstab.exported_mount_points(plain_tables.read_plain_table(cluster.root), cluster.init_node.number)
     # The HA layer mounts these until ssi-failover update, whatever /etc/fstab says.
     return sorted({*points, *(entry.point for entry in read_moved(cluster.root))})
 
@@ -243,6 +243,7 @@ def _block(root: Path, path: str, lines: Sequence[str], mode: int = 0o644) -> Fi
 
 def refresh_derived_files(cluster: Cluster) -> None:
     """Bring every derived file up to date; the caller holds the cluster lock."""
+    hand_edits.require_valid_addresses(cluster)
     apply_changes(cluster.root, derived_changes(cluster), Journal(cluster.root), lambda _: None)
     current = {f"node{node.number}" for node in cluster.nodes}
     for path in (cluster.root / dhcp.HOSTS).glob("node*"):

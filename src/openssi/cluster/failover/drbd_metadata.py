@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from openssi.cluster.config import fstab
+from openssi.cluster.config import fstab, plain_tables
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.failover import enable
 from openssi.cluster.ha import failover_settings
@@ -32,7 +32,7 @@ def convert_root(root: Path, say: Say, *, dry: bool) -> None:
     """Let the root's filesystem shrink at the next boot; Error if it is too full, or is not this node's own ext4 partition."""
     failover_settings.require_off(root)
     device, free_bytes = _find_partition()
-    entries = fstab.parse_fstab(files.read_text_or_empty(root / "etc/fstab"))
+    entries = fstab.parse_fstab(plain_tables.read_plain_table(root))
     if any(entry.point == "/" and _GROWS in entry.options for entry in entries):
         raise Error(f"/etc/fstab: /: {_GROWS} would take the space back at each boot", hint="remove that option")
     room = _read_number("blockdev", "--getsize64", device) - _read_number(ROOM, "bytes", device)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from openssi.cluster.boot import kernel_choice, root_disk_boot
-from openssi.cluster.config import configuration, fstab, interfaces, services
+from openssi.cluster.config import configuration, fstab, interfaces, plain_tables, services
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.config.fstab import FstabEntry
@@ -76,7 +76,7 @@ def find_root_device() -> str:
 
 def require_shared_boot(root: Path) -> None:
     """Raise Error if /boot is a filesystem of one node: each member copies its kernels from there, and whichever serves the root installs them."""
-    entries = fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace"))
+    entries = fstab.parse_fstab(plain_tables.read_plain_table(root))
     moves = [entry.moves for entry in entries if entry.point.rstrip("/") == "/boot"]
     # While one is still mounted, GRUB is installed there.
     if not all(moves) or (not moves and (root / "boot").is_mount()):
@@ -88,7 +88,7 @@ def require_shared_boot(root: Path) -> None:
 
 def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
     """Yield a line for each filesystem in /etc/fstab that no node mounts with root failover, or without its limits, and one for the init node's others."""
-    text = (cluster.root / "etc/fstab").read_text(errors="replace")
+    text = plain_tables.read_plain_table(cluster.root)
     lost = []
     for entry in fstab.parse_fstab(text):
         if (entry.moves or entry.point == "/") and (quotas := list(filter(_QUOTA.match, entry.options))):
@@ -110,7 +110,7 @@ def list_lost_mounts(cluster: Cluster) -> Iterator[str]:
 
 def list_shared_swap(root: Path) -> Iterator[str]:
     """Yield a line for each swap file in /etc/fstab that a node would reach by NFS with root failover."""
-    entries = fstab.parse_fstab((root / "etc/fstab").read_text(errors="replace"))
+    entries = fstab.parse_fstab(plain_tables.read_plain_table(root))
     for swap in entries:
         if swap.kind == "swap" and swap.device.startswith("/") and not swap.device.startswith("/dev/"):
             above = [entry for entry in entries if Path(swap.device).is_relative_to(entry.point)]

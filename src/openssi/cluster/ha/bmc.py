@@ -13,6 +13,7 @@ from pathlib import Path
 from openssi.cluster.remote import parallel_commands
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 BOARDS = Path("cluster/etc/failover-power")
 IN_IMAGE = "etc/failover.power"
@@ -20,6 +21,7 @@ AGENT = "/usr/share/openssi/failover/layer/usr/sbin/fence_power"
 _PROGRAMS = {"ipmi": "/usr/bin/ipmitool", "redfish": "/usr/bin/curl"}
 _WORDS = {"ipmi": "ADDRESS USER PASSWORD", "redfish": "URL USER PASSWORD", "command": "PROGRAM"}
 _BY_ADDRESS = re.compile(r"(https?://)?(\d{1,3}\.){3}\d{1,3}(:\d+)?(/|$)")
+_COMMENT = r"(?m)(?P<free>^[ \t]*#.*|[ \t]#[ \t].*)"
 
 
 @dataclass(frozen=True)
@@ -44,11 +46,14 @@ def read_boards(root: Path) -> list[Board]:
     if path.stat().st_mode & 0o077:
         raise Error(f"{path}: other users can read the passwords", hint=f"chmod 600 {path}")
     boards: dict[int, Board] = {}
-    for at, text in enumerate(path.read_text().splitlines(), 1):
-        if not text.strip() or text.startswith("#"):
+    for at, text in enumerate(edited_files.read_edited_text(path, _COMMENT).split("\n"), 1):
+        if not text.strip() or text.lstrip().startswith("#"):
             continue
         number, kind, *words = [*text.split(), ""][: max(2, len(text.split()))]
-        if kind not in _WORDS or len(words) != len(_WORDS[kind].split()):
+        count = len(_WORDS.get(kind, "").split())
+        if words[count:] and words[count].startswith("#"):  # only here: a password may begin with it
+            del words[count:]
+        if kind not in _WORDS or len(words) != count:
             forms = ", ".join(f"{name} {more}" for name, more in _WORDS.items())
             raise Error(f"{path}:{at}: expected the number of a node, and one of: {forms}")
         if not number.isdecimal() or int(number) in boards:

@@ -7,6 +7,7 @@ import stat
 from pathlib import Path
 
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi.initrd.hooks import check_hook_syntax
 
 LOGIN = Path("cluster/etc/failover-login")
@@ -24,7 +25,7 @@ def read_login_script(root: Path) -> bytes:
     if path.stat().st_mode & 0o077:
         raise Error(f"{path}: other users can read it, and it may have passwords", hint=f"chmod 600 {path}")
     check_hook_syntax(path)
-    return path.read_bytes()
+    return edited_files.read_script(path)
 
 
 def list_login_programs(root: Path) -> list[str]:

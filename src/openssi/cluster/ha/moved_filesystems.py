@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster.config import fstab
+from openssi.cluster.config import fstab, plain_tables
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.config.fstab import MOVED_LIST, FstabEntry
@@ -42,7 +42,7 @@ _SERVED_LINE = re.compile(r"/srv/root(?P<point>\S*) (?P<mode>r[ow]) (?P<errors>\
 
 def read_lines(cluster: Cluster) -> list[FstabEntry]:
     """Return the lines with ``chard`` as they stand."""
-    text = files.read_text_or_empty(cluster.root / "etc/fstab")
+    text = plain_tables.read_plain_table(cluster.root)
     return [entry for entry in fstab.parse_fstab(text) if entry.moves]
 
 
@@ -102,7 +102,7 @@ def _find_fault(cluster: Cluster, entry: FstabEntry, able: Sequence[int]) -> str
 
 
 def _find_conflict(cluster: Cluster, entry: FstabEntry) -> str:
-    others = fstab.parse_fstab(files.read_text_or_empty(cluster.root / "etc/fstab"))
+    others = fstab.parse_fstab(plain_tables.read_plain_table(cluster.root))
     others.remove(entry)
     for other in others:
         if other.device == entry.device:

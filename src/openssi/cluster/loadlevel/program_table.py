@@ -14,10 +14,12 @@ from collections.abc import Collection
 from itertools import takewhile
 from pathlib import Path
 
-from openssi.cluster.config import fstab
+from openssi.cluster.config import fstab, plain_tables
 from openssi.cluster.etc import derived_files
 from openssi.cluster.loadlevel.placement import LIST, STAY, LoadlevelSettings
+from openssi.core import files
 from openssi.core.errors import Error, file_error
+from openssi.core.text import edited_files
 
 _OWN = ("/tmp", "/var/tmp", "/run", "/dev", "/proc", "/sys")  # noqa: S108 - only compared
 _CONTAINERS = "/var/lib/"  # their engines mount hundreds of filesystems below one directory there
@@ -30,12 +32,10 @@ _NAME_MAX = 255
 def _read_program_names(path: Path) -> list[str]:
     """Return the names in a list of programs, between blanks, ``#`` before a comment; of a path the last part counts."""
     try:
-        lines = path.read_text(encoding="utf-8").splitlines()
-    except UnicodeDecodeError as problem:
-        raise Error(f"{path}: not UTF-8: byte {problem.start}", hint="names of programs") from None
+        lines = edited_files.split_lines(edited_files.read_edited_text(path))
     except OSError as problem:
         raise file_error(problem, "names of programs") from None
-    return [word.rpartition("/")[2] for line in lines for word in line.partition("#")[0].split()]
+    return [word.rpartition("/")[2] for _, words in lines for word in words]
 
 
 def list_staying_programs(root: Path, settings: LoadlevelSettings) -> list[str]:
@@ -59,11 +59,8 @@ def plan_program_table(root: Path, settings: LoadlevelSettings, init_node: int) 
 
 def list_local_directories(root: Path, init_node: int) -> list[str]:
     """Return the directories that each node has for itself, none below another: by /etc/fstab, or by a mount on this node alone."""
-    # of process 1: the service of this daemon has further ones
-    table, mountinfo = (
-        os.fsdecode(path.read_bytes()) if path.exists() else ""
-        for path in (root / "etc/fstab", root / "proc/1/mountinfo")
-    )
+    table = plain_tables.read_plain_table(root)
+    mountinfo = files.read_text_or_empty(root / "proc/1/mountinfo")  # the service of this daemon has further mounts
     if (root / fstab.MOVED_LIST).exists():  # with root failover, the init node's disks are its own, too
         exported = [entry.point for entry in derived_files.read_moved(root)]
     else:

@@ -1,23 +1,20 @@
 """Sets of nodes in ClusterShell's notation: ``2-5,9``, names such as ``earth,mars``, groups such as ``@down``.
 
-``,`` adds, ``!`` takes away, ``&`` keeps what both have. The groups are ``@all``, ``@init``, ``@self`` and one for each
+``,`` or ``:`` adds, ``!`` takes away, ``&`` keeps what both have. The groups are ``@all``, ``@init``, ``@self`` and one for each
 state of a node: ``@up``, ``@down``, ``@neverup`` …
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.membership import serf
 from openssi.cluster.membership.serf import LIVING, NEVERUP, UCLEANUP
-from openssi.core.errors import Error
+from openssi.core.text import node_notation
 
 _STATES = (NEVERUP, *LIVING, UCLEANUP, serf.DOWN)
-_OPERATORS = re.compile(r"([,!&^])(?![^\[]*\])")  # outside of brackets
-_NUMBERS = re.compile(r"[0-9]+(-[0-9]+)?(/[0-9]+)?")
 
 
 def read_states(cluster: Cluster) -> dict[int, str]:
@@ -34,22 +31,8 @@ def living_nodes(cluster: Cluster) -> list[int]:
 
 def find_nodes(cluster: Cluster, text: str) -> list[int]:
     """Return the numbers of the nodes in the set ``text``, sorted; Error names a part that is not in the cluster."""
-    # Imported here: it takes longer than all else that a command without a set does.
-    from ClusterShell.NodeSet import NodeSet, NodeSetException
-    from ClusterShell.NodeUtils import GroupResolver, GroupSource
-
     groups = _groups(cluster) if "@" in text else {}
-    for name in re.findall(r"@([^,!&^]*)", text):
-        if name not in groups:
-            raise Error(f"nodes '{text}': no group @{name}", hint=f"there are @{', @'.join(groups)}")
-    # Numbers alone would be names to ClusterShell.
-    parts = (f"[{part}]" if _NUMBERS.fullmatch(part) else part for part in _OPERATORS.split("".join(text.split())))
-    source = GroupSource("nodes", {name: _bracketed(numbers) for name, numbers in groups.items()})
-    try:
-        names = list(NodeSet("".join(parts), resolver=GroupResolver(source)))
-    except NodeSetException as problem:
-        raise Error(f"nodes '{text}': {problem}", hint="expected such as 2-5,9 or earth,mars or @down") from None
-    return sorted({cluster.find(name).number for name in names})
+    return node_notation.evaluate_node_set(text, groups, lambda name: cluster.find(name).number)
 
 
 def choose_nodes(
@@ -69,7 +52,3 @@ def _groups(cluster: Cluster) -> Mapping[str, list[int]]:
         "self": [own] if own in states else [],
         **{word.lower(): [number for number, value in states.items() if value == word] for word in _STATES},
     }
-
-
-def _bracketed(numbers: Sequence[int]) -> str:
-    return f"[{','.join(map(str, numbers))}]" if numbers else ""

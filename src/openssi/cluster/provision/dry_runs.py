@@ -19,6 +19,7 @@ from openssi.cluster.etc.changes import Change, CommandChange, CopyChange, Direc
 from openssi.cluster.provision import node_mentions
 from openssi.core import run
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi.core.text.toml_edits import keep_comments
 from openssi.core.text.unified_diff import text_difference
 from openssi.netboot import dhcp
@@ -142,4 +143,4 @@ def _following(cluster: Cluster, nodes: Iterable[Node], names: Mapping[int, str]
 
 
 def _table(cluster: Cluster) -> str:
-    return (cluster.root / configuration.TABLE).read_text()
+    return edited_files.read_edited_text(cluster.root / configuration.TABLE)

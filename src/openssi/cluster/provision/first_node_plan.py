@@ -20,6 +20,7 @@ from openssi.cluster.provision.answers import CheckedAnswers, check_hostname
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi.core.network.addresses import ETHERNET_MTU
+from openssi.core.text import edited_files
 from openssi.core.text.toml_edits import keep_comments
 from openssi.netboot import dhcp
 
@@ -151,7 +152,7 @@ def _nodename(root: Path, journal: Journal, number: int, answers: CheckedAnswers
 def _clustertab_text(root: Path, answers: CheckedAnswers) -> str:
     """Return the table with the first node's line; lines of other nodes are kept."""
     path = root / configuration.TABLE
-    text = path.read_text() if path.exists() else clustertab.HEADER
+    text = edited_files.read_edited_text(path) if path.exists() else clustertab.HEADER
     old = {node.number: node for node in clustertab.parse_clustertab(text, str(path))}
     if old and answers.number not in old:
         raise Error(
@@ -273,7 +274,7 @@ def _settings_files(root: Path, cluster: Cluster, number: int) -> list[Change]:
 
 def _sssd_rule(root: Path) -> list[Change]:
     """Return the change that gives sssd to every node, if each has its directory and the administrator has no rule for it."""
-    text = files.read_text_or_empty(root / services.OWN)
+    text = edited_files.read_edited_text_or_empty(root / services.OWN)
     if _SSSD not in _own_directories(root) or any(line.split()[:1] == ["sssd.service"] for line in text.splitlines()):
         return []
     return [FileChange(services.OWN, services.put_rule(text, "sssd.service", "every"))]

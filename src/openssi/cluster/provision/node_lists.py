@@ -1,22 +1,19 @@
-"""Lists of nodes to add: a file of lines, or all machines that wait.
-
-A line has up to four columns: number, MAC, address and name. ``-`` or nothing stands for the default.
-"""
+"""Lists of nodes to add: a table of machines, or all machines that wait."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from openssi.cluster.config import clustertab, machine_tables
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.provision import node_requests
 from openssi.cluster.provision.node_requests import NodeRequest
 from openssi.core.errors import Error
 from openssi.core.network.addresses import parse_macs
+from openssi.core.text.node_notation import find_node_number
 from openssi.netboot import dhcp
-
-_COLUMNS = 4
 
 
 @dataclass(frozen=True)
@@ -28,24 +25,25 @@ class ListedNode:
     number: str = ""
     ip: str = ""
     nodename: str = ""
+    protocol: str = ""
+    failover: bool = False
 
 
-def read_node_list(path: Path) -> list[ListedNode]:
-    """Return the nodes in the file ``path``; Error names the line that has no MAC or too many columns."""
+def read_node_list(path: Path, say: Callable[[str], None] = lambda _: None) -> list[ListedNode]:
+    """Return the nodes in the table ``path``, ``-`` for standard input; ``say`` gets a line for what is not taken from it.
+
+    Error names the line that has no MAC, or a cell whose meaning is not clear.
+    """
     listed_nodes = []
-    for line_number, line in enumerate(path.read_text(errors="replace").splitlines(), 1):
-        words = ["" if word == "-" else word for word in line.partition("#")[0].split()]
-        if not words:
-            continue
-        where = f"{path}: line {line_number}"
-        if not 2 <= len(words) <= _COLUMNS or not words[1]:
-            raise Error(
-                f"{where}: expected number, MAC, address, name", hint="- stands for a default; only the MAC is needed"
-            )
-        number, mac, ip, name = [*words, "", ""][:_COLUMNS]
-        listed_nodes.append(ListedNode(where, mac, number, ip, name))
-    if not listed_nodes:
-        raise Error(f"{path}: no node", hint="one a line: number, MAC, address, name")
+    for row in machine_tables.read_machine_table(path, say):
+        where = f"{machine_tables.name_table(path)}: line {row.line}"
+        if row.init not in ("", "0", "1"):
+            raise Error(f"{where}: init flag '{row.init}': expected 1 or 0")
+        if row.device:
+            say(f"{where}: {row.device!r} is not set up as its boot device (ssi-chnode does that, once the node is up)")
+        listed_nodes.append(
+            ListedNode(where, row.mac, row.number, row.ip, row.nodename, row.protocol.upper(), row.init == "1")
+        )
     return listed_nodes
 
 
@@ -60,21 +58,29 @@ def list_waiting_nodes(cluster: Cluster) -> list[ListedNode]:
 def complete_requests(cluster: Cluster, listed: Sequence[ListedNode], protocol: str) -> list[NodeRequest]:
     """Return the requests for ``listed`` with a default for each open value; Error names the place of the first wrong one.
 
-    Lines with a number come first, so that no default takes it.
+    No default takes a number or an address that another line gives.
     """
     requests = []
-    for row in sorted(listed, key=lambda row: not row.number):
+    for row in sorted(_number_rows(cluster, listed), key=lambda row: not row.ip):
         try:
-            number = (
-                node_requests.check_free_number(cluster, row.number)
-                if row.number
-                else node_requests.default_node_number(cluster)
-            )
-            mac = parse_macs(row.mac)
+            number, mac = node_requests.check_free_number(cluster, row.number), parse_macs(row.mac)
             ip = row.ip or node_requests.default_node_address(cluster, number, mac)
-            request = NodeRequest(number, mac, ip, protocol, row.nodename or f"node{number}")
+            name = row.nodename or f"node{number}"
+            request = NodeRequest(number, mac, ip, row.protocol or protocol, name, row.failover)
             cluster = cluster.with_node(node_requests.check_request(cluster, request), request.nodename)
         except (Error, ValueError) as problem:
             raise Error(f"{row.where}: {problem}") from None
         requests.append(request)
-    return requests
+    return sorted(requests, key=lambda request: request.number)
+
+
+def _number_rows(cluster: Cluster, listed: Sequence[ListedNode]) -> list[ListedNode]:
+    """Return ``listed`` with a number in each line: its own, that of a name such as node7, or the lowest free one."""
+    rows = [replace(row, number=row.number or str(find_node_number(row.nodename) or "")) for row in listed]
+    taken = {*(str(node.number) for node in cluster.nodes), *(row.number for row in rows)}
+    free = (number for number in map(str, range(1, clustertab.HIGHEST + 1)) if number not in taken)
+    for at, row in enumerate(rows):
+        rows[at] = replace(row, number=row.number or next(free, ""))
+        if not rows[at].number:
+            raise Error(f"{row.where}: the cluster has all its {clustertab.HIGHEST} nodes")
+    return rows

@@ -6,10 +6,12 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from openssi.cluster.config import fstab, services
+from openssi.cluster.config import fstab, plain_tables, services
+from openssi.cluster.config.stored_sets import StoredSets
 from openssi.cluster.etc.changes import FileChange
 from openssi.cluster.ha import bmc
 from openssi.core.files import read_text_or_empty
+from openssi.core.text import edited_files
 
 
 def forget_changes(root: Path, number: int) -> list[FileChange]:
@@ -19,8 +21,8 @@ def forget_changes(root: Path, number: int) -> list[FileChange]:
         place = root / path
         if not place.exists():
             continue
-        old = place.read_bytes().decode(errors="surrogateescape")
-        new = _text_without_node(path, old, number)
+        old = _read_text(root, path)
+        new = _text_without_node(root, path, old, number)
         if new != old:
             changes.append(FileChange(path, new, mode=stat.S_IMODE(place.stat().st_mode)))
     return changes
@@ -29,16 +31,25 @@ def forget_changes(root: Path, number: int) -> list[FileChange]:
 def list_hardware_lines(root: Path, number: int) -> Iterator[str]:
     """Yield file and number of each line for a disk or the board of node ``number``, but for the root and what moves with it."""
     for path in (*fstab.TABLES, str(bmc.BOARDS)):
-        for index, line in enumerate(read_text_or_empty(root / path).splitlines(keepends=True), 1):
+        for index, line in enumerate(_read_text(root, path).splitlines(keepends=True), 1):
             entries = fstab.parse_fstab(line) if path == "etc/fstab" else []
             is_shared = any(entry.moves or entry.point == "/" for entry in entries)
-            if not is_shared and _text_without_node(path, line, number).split() != line.split():
+            if not is_shared and _text_without_node(root, path, line, number).split() != line.split():
                 yield f"/{path}: line {index}"
 
 
-def _text_without_node(path: str, text: str, number: int) -> str:
-    if path == services.OWN:
-        return services.drop_node_from_rules(text, number)
+def _read_text(root: Path, path: str) -> str:
     if path in fstab.TABLES:
-        return fstab.drop_node_from_table(text, number, fstab.TABLES[path])
+        return read_text_or_empty(root / path)
+    return edited_files.read_edited_text_or_empty(root / path, edited_files.ANYWHERE)
+
+
+def _text_without_node(root: Path, path: str, text: str, number: int) -> str:
+    if path == services.OWN:
+        return services.drop_node_from_rules(text, number, root)
+    if path in fstab.TABLES:
+        place = fstab.TABLES[path]
+        return fstab.drop_node_from_table(
+            plain_tables.spell_lines_of_node(text, place, StoredSets(root), number), number, place
+        )
     return "".join(line for line in text.splitlines(keepends=True) if line.split()[:1] != [str(number)])

@@ -17,7 +17,7 @@ from openssi.cluster.ha import failover_members, failover_settings
 from openssi.cluster.provision.answers import check_hostname
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.core.network.addresses import parse_macs
+from openssi.core.network.addresses import find_mac, parse_macs
 from openssi.netboot import dhcp
 
 
@@ -117,14 +117,12 @@ def check_free_address(cluster: Cluster, text: str, mac: str = "", but: int = 0)
 
     The address that node ``but`` has, and one that DHCP leased to ``mac``, count as free.
     """
-    address = configuration.check_interconnect_address(text, cluster.interconnect)
+    address = configuration.check_node_address(cluster, text)
     for node in cluster.nodes:
         if node.ip == address and node.number != but:
             raise ValueError(f"address {address}: node {node.number} has it; expected an unused address")
-    if address in (cluster.service_address, cluster.settings.cvip):
-        raise ValueError(f"address {address}: belongs to the cluster; expected an unused one")
     for lease in dhcp.find_pool_leases(cluster.root, cluster.nodes):
-        if lease.ip == address and lease.mac not in mac.split(","):
+        if lease.ip == address and lease.mac not in map(find_mac, mac.split(",")):
             holder = "which waits to be added" if lease.boots else "another device"
             raise ValueError(f"address {address}: leased to {lease.mac}, {holder}; expected another")
     return address

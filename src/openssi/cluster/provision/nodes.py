@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from openssi.cluster.boot import boot_services
-from openssi.cluster.config import clustertab, configuration
+from openssi.cluster.config import clustertab, configuration, hand_edits
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.etc import derived_files
 from openssi.cluster.ha import failover_members
@@ -22,6 +22,7 @@ from openssi.cluster.provision import node_directories, node_mentions, node_requ
 from openssi.cluster.provision.node_requests import NodeRequest
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 Say = Callable[[str], None]
 
@@ -40,6 +41,7 @@ def add_nodes(root: Path, requests: Sequence[NodeRequest], say: Say = lambda _: 
         node_directories.recover_node_directories(root)
         cluster = configuration.load_cluster(root)
         added = node_requests.check_requests(cluster, requests)
+        hand_edits.require_valid_addresses(cluster)
         text = _read_table(root)
         for node, request in zip(added, requests, strict=True):
             node_directories.make_new_directory(cluster, node, request.nodename)
@@ -60,12 +62,14 @@ def remove_node(root: Path, number: int, say: Say = lambda _: None) -> None:
         if cluster.node(number) == cluster.init_node:
             raise Error(f"node {number}: the init node; without it there is no cluster", hint="ssi-create --undo")
         failover_members.require_no_member(root, number)
+        text = clustertab.drop_node_line(_read_table(root), number)
+        hand_edits.check_table_addresses(cluster, text)
         # First: the next machine with this number must not get a line that swaps onto its disk, or formats it.
         for change in node_mentions.forget_changes(root, number):
             files.write_file(root / change.path, change.data, mode=change.mode)
         machine_id = files.read_text_or_empty(configuration.node_directory(root, number) / "etc/machine-id").strip()
         node_directories.set_directory_aside(root, number)
-        _write_table(root, clustertab.drop_node_line(_read_table(root), number))
+        _write_table(root, text)
         if re.fullmatch(r"[0-9a-f]{32}", machine_id):
             shutil.rmtree(root / "var/log/journal" / machine_id, ignore_errors=True)
         node_directories.recover_node_directories(root)
@@ -83,7 +87,9 @@ def change_node(root: Path, old: Node, new: Node, nodename: str | None = None, s
         cluster = configuration.load_cluster(root)
         changed = dataclasses.replace(cluster.node(old.number), **changes)
         node_requests.check_changed_node(cluster, changed, nodename)
-        _write_table(root, clustertab.put_node_line(_read_table(root), changed))
+        text = clustertab.put_node_line(_read_table(root), changed)
+        hand_edits.check_table_addresses(cluster, text)
+        _write_table(root, text)
         if nodename is not None:
             home = configuration.node_directory(root, changed.number)
             files.write_file(home / "etc/hostname", f"{nodename}\n")
@@ -109,9 +115,8 @@ def refresh_cluster(root: Path, say: Say) -> bool:
 
 
 def _read_table(root: Path) -> str:
-    return (root / configuration.TABLE).read_text()
+    return edited_files.read_edited_text(root / configuration.TABLE)
 
 
 def _write_table(root: Path, text: str) -> None:
-    clustertab.parse_clustertab(text, f"/{configuration.TABLE}")
-    files.write_file(root / configuration.TABLE, text)
+    files.write_file(root / configuration.TABLE, clustertab.normalize_clustertab(text, f"/{configuration.TABLE}"))

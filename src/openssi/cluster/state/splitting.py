@@ -14,6 +14,7 @@ from openssi.cluster.remote import parallel_commands, remote_commands
 from openssi.cluster.state import open_files, service_state, unit_files
 from openssi.core import files, run
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 _LOOK_S = 30.0  # by then a node has looked by itself
 
@@ -67,7 +68,7 @@ def _mount_own_copies(root: Path, path: Path) -> list[int]:
             copy.parent.mkdir(parents=True, exist_ok=True)
             run.run(["cp", "--archive", "--no-target-directory", "--", root / path.relative_to("/"), copy])
         os.sync()  # the content is on the disk before the list
-        lines = files.read_text_or_empty(root / configuration.PERNODE).splitlines()
+        lines = edited_files.read_edited_text_or_empty(root / configuration.PERNODE).splitlines()
         files.write_file(root / configuration.PERNODE, "".join(f"{line}\n" for line in (*lines, path)))
     mount = ["mount", "--bind", str(cdsl.cdsl_target(path)), str(path)]
     answers = parallel_commands.run_on_nodes(_list_nodes(root), mount, timeout=run.PATIENCE_S)

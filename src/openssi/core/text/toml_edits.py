@@ -7,6 +7,9 @@ import re
 import tomllib
 from pathlib import Path
 
+from openssi.core.errors import Error
+from openssi.core.text.edited_files import TOML_COMMENTS, read_edited_text
+
 
 def keep_comments(path: Path, text: str) -> str:
     """Return the text of the file ``path`` with the values of the TOML ``text``; ``text`` itself if the file is missing or damaged.
@@ -15,9 +18,9 @@ def keep_comments(path: Path, text: str) -> str:
     """
     values = tomllib.loads(text)
     try:
-        old_text = path.read_text(encoding="utf-8")
+        old_text = read_edited_text(path, TOML_COMMENTS)
         old_values = tomllib.loads(old_text)
-    except (FileNotFoundError, UnicodeDecodeError, tomllib.TOMLDecodeError):
+    except (FileNotFoundError, Error, tomllib.TOMLDecodeError):
         return text
     if _has_values(old_text, values):
         return old_text

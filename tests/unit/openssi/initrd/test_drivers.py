@@ -69,7 +69,6 @@ def test_the_options_of_a_builtin_are_for_the_kernel_s_command_line(kernel: Modu
             r"'00:03.0' is not a driver \(write 8086:100e\)",
         ),
         ("Bus 002 Device 003: ID 0bda:8153 Realtek", r"\(write 0bda:8153\)"),
-        ("0x8086:0x100e", r"\(write 8086:100e\)"),
         ("q*", "no module of kernel 6.1-test matches 'q\\*'"),
     ],
 )

@@ -48,7 +48,7 @@ def test_a_missing_newline_at_the_end_is_no_trap() -> None:
         ("3\t10.0.0.3\t52:54:00:00:00:03\tP\tyes\t-", "expected 1 or 0"),
         ("3\t10.0.0.3\t52:54:00:00:00:03\tP\t0\tsda1", "expected /dev/"),
         ("3\t10.0.0.3\t52:54:00:00:00:03\tP\t0\t/dev/../etc/passwd", "expected /dev/"),
-        ("3\t10.0.0.3\t52:54:00:00:00:03\tP\t0", "5 columns"),
+        ("3\t10.0.0.3\t52:54:00:00:00:03\tP", "4 columns"),
         ("3\t10.0.0.1\t52:54:00:00:00:03\tP\t0\t-", "address 10.0.0.1 is taken by line 1"),
         ("3\t10.0.0.3\t52:54:00:00:00:01\tP\t0\t-", "MAC 52:54:00:00:00:01 is taken by line 1"),
         ("3\t10.0.0.3\t52:54:00:00:00:03,52:54:00:00:00:01\tP\t0\t-", "MAC 52:54:00:00:00:01 is taken by line 1"),

@@ -85,7 +85,7 @@ def test_an_empty_list_levels_nothing(tree: Path) -> None:
 
 def test_a_list_that_can_t_be_used_is_an_error(tree: Path) -> None:
     (tree / placement.LIST).write_bytes(b"\xff")
-    with pytest.raises(Error, match="loadlevellist: not UTF-8"):
+    with pytest.raises(Error, match="loadlevellist: line 1: not UTF-8"):
         plan_program_table(tree, LoadlevelSettings(), 1)
     (tree / placement.LIST).unlink()
     with pytest.raises(Error, match="loadlevellist: No such file"):

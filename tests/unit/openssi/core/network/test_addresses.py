@@ -1,4 +1,7 @@
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support import spellings
 
 from openssi.core.errors import Error
 from openssi.core.network.addresses import parse_interface, parse_ipv4, parse_mac
@@ -29,3 +32,14 @@ def test_a_name_that_no_interface_has_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="interface"):
         parse_interface(text)
     assert parse_interface("enp0s16") == "enp0s16"
+
+
+@given(spellings.MACS, st.data())
+def test_every_usual_spelling_is_the_same_mac(mac: str, data: st.DataObject) -> None:
+    assert parse_mac(data.draw(spellings.spell_mac(mac))) == mac
+
+
+@pytest.mark.parametrize("text", ["52:54:00:00:00:1", "02:52:54:00:00:00:01", "5254.0000.001", "52540000001"])
+def test_a_digit_too_few_or_a_pair_too_many_is_not_guessed(text: str) -> None:
+    with pytest.raises(ValueError, match="expected six hex pairs"):
+        parse_mac(text)
