@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from support.machines.network_boots import CARDS, NODES, TIMEOUT, NetbootDirectory, card, machine, up
 
+from openssi.netboot import dhcp
 from openssi_build.lab.isolated_server import BootServer, netdev_words
 
 pytestmark = pytest.mark.boot
@@ -49,6 +50,8 @@ def test_a_machine_without_entry_says_its_address_and_goes_on_when_it_is_added(
     with server.machine("new", machine("new", "-boot", "n", *netdev_words(), *card("e1000", mac))) as node:
         node.wait(rf"ssi: this machine: {mac}", TIMEOUT)
         node.wait("ssi: waiting to be added: run ssi-addnode", TIMEOUT)
+        [lease] = dhcp.read_leases(server.leases)
+        assert lease.boots and f"this machine: {lease.mac}, code {lease.code}" in node.text and lease.code
         entry.write_text("ssi.node=77 ssi.ip=10.9.0.77/24 ssi.server=10.9.0.1\n")
         try:
             node.wait("ssi: added as node 77", TIMEOUT)

@@ -82,7 +82,7 @@ def without_dhcp(server: BootServer) -> None:
     """Let ``server``, which is prepared, answer by TFTP and HTTP alone."""
     configuration = server.directory / "dnsmasq.conf"
     lines = configuration.read_text().splitlines()
-    configuration.write_text("\n".join(line for line in lines if not line.startswith("dhcp-")) + "\n")
+    configuration.write_text("\n".join(line for line in lines if not line.startswith(("dhcp-", "conf-script"))) + "\n")
 
 
 def up(node: Node) -> str:
