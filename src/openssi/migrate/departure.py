@@ -84,6 +84,7 @@ class Departure:
         self._shipment = criu.Shipment(self._workplace, address, images)
         self._images = self._workplace.make_images()
         if ahead:
+            self._require_same_process()
             self._shipment.send(directory := criu.dump_ahead(self._workplace, self._pid, self._images))
             for pages in directory.glob("pages-*.img"):  # the next checkpoint reads only their list
                 os.truncate(pages, 0)
@@ -92,6 +93,7 @@ class Departure:
     def dump(self) -> dict[str, Any]:
         """Freeze the job, judge it again, and send its checkpoint; return what its copy must be compared with."""
         assert self._shipment
+        self._require_same_process()
         self._group.mkdir(exist_ok=True)
         directory = criu.dump_job(self._workplace, self._pid, self._images, self._group)
         verdict = self._judge()
@@ -125,13 +127,19 @@ class Departure:
         self._workplace.remove_images()
         return {}
 
+    def _require_same_process(self) -> None:
+        """CRIU takes a number, which may have been given to another process."""
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if Process(self._pid).field("starttime") == self._began:
+                return
+        raise Error("it has ended")
+
     def _judge(self) -> Verdict:
         try:
             verdict = judge_job(self._pid, self._uid, self._local, self._streams())
-            if verdict.tree[0].field("starttime") != self._began:
-                raise ProcessLookupError
         except (FileNotFoundError, ProcessLookupError):
             raise Error("it has ended") from None
+        self._require_same_process()
         if self._group.exists() and not verdict.reasons:
             for orphan in set(list_members(self._group)) - {process.pid for process in verdict.tree}:
                 with suppress(OSError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import re
 import select
@@ -38,7 +39,7 @@ class Stream:
 
 @dataclass(frozen=True)
 class Descriptor:
-    """An open file; ``name`` is as in /proc/PID/fd."""
+    """An open file; ``name`` is as in /proc/PID/fd. Once it is closed, it neither reads nor writes."""
 
     process: Process
     number: int
@@ -50,19 +51,32 @@ class Descriptor:
         return self.process.path / f"fd/{self.number}"
 
     @property
+    def _mode(self) -> int:
+        with suppress(OSError):
+            return self.path.lstat().st_mode
+        return 0
+
+    @property
     def reads(self) -> bool:
         """True if it is open for reading."""
-        return bool(self.path.lstat().st_mode & stat.S_IRUSR)
+        return bool(self._mode & stat.S_IRUSR)
 
     @property
     def writes(self) -> bool:
         """True if it is open for writing."""
-        return bool(self.path.lstat().st_mode & stat.S_IWUSR)
+        return bool(self._mode & stat.S_IWUSR)
 
     @property
     def details(self) -> dict[str, str]:
         """Its file in /proc/PID/fdinfo."""
-        return parse_fields(self.process.read(f"fdinfo/{self.number}"))
+        with suppress(OSError):
+            return parse_fields(self.process.read(f"fdinfo/{self.number}"))
+        return {}
+
+    @property
+    def flags(self) -> int:
+        """Those of open(2)."""
+        return int(self.details.get("flags", "0"), 8)
 
     def is_shared_with(self, other: Descriptor) -> bool:
         """Return True if both are one open file, with one offset (kcmp(2))."""
@@ -134,7 +148,7 @@ class _Examination:
         for descriptor in (standard[number] for number in (1, 2, 0) if number in standard):
             if kind := self.choose_relay(descriptor):
                 streams.setdefault(descriptor.name, Stream(kind, descriptor.name, [])).numbers.append(descriptor.number)
-                if int(descriptor.details["flags"], 8) & os.O_CLOEXEC:
+                if descriptor.flags & os.O_CLOEXEC:
                     self.refuse(self.first, f"has its descriptor {descriptor.number} set to close on exec")
         return list(streams.values())
 
@@ -154,8 +168,8 @@ class _Examination:
             return TERMINAL if descriptor.path.stat().st_rdev == self.first.field("tty_nr") else ""
         # Two nodes that write one file overwrite each other, also with O_APPEND.
         is_log = descriptor.number and descriptor.name.startswith("/") and not _DELETED.fullmatch(descriptor.name)
-        if is_log and any(other.writes for other in self.beside(descriptor)) and descriptor.path.is_file():
-            is_one = all(descriptor.is_shared_with(one) or _appends(one) for one in same)
+        if is_log and any(other.writes for other in self.beside(descriptor)) and _is_regular(descriptor.path):
+            is_one = all(descriptor.is_shared_with(one) or one.flags & os.O_APPEND or not one.writes for one in same)
             return OUTPUT if is_one and not any(one.reads for one in same) else ""
         return ""
 
@@ -209,16 +223,15 @@ class _Examination:
     def examine_file(self, process: Process, link: Path, key: str, verb: str) -> os.stat_result | None:
         """Note the file at ``link`` and return its status, or refuse it. Its name comes first: a user's filesystem may never answer."""
         name = os.readlink(link)  # noqa: PTH115 - as it is
-        if _DELETED.fullmatch(name):
-            self.refuse(process, f"{verb} {name.removesuffix(' (deleted)')}, which was deleted or replaced")
-        elif place := next((path for path in self.local if f"{name}/".startswith(f"{path}/")), None):
+        place = next((path for path in self.local if f"{name}/".startswith(f"{path}/")), None)
+        if place and not _DELETED.fullmatch(name):
             self.refuse(process, f"{verb} {name}, and each node has its own {place}")
-        elif not name.startswith("/") or not (
-            stat.S_ISREG(mode := (facts := link.stat()).st_mode) or stat.S_ISDIR(mode)
-        ):
+        elif _DELETED.fullmatch(name) or not (facts := _stat_unless_deleted(link)):
+            self.refuse(process, f"{verb} {name.removesuffix(' (deleted)')}, which was deleted or replaced")
+        elif not name.startswith("/") or stat.S_IFMT(facts.st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
             self.refuse(process, f"{verb} {name}, which is neither a regular file nor a directory")
         else:
-            self.found.files[key] = [name, facts.st_ino, facts.st_uid, facts.st_gid, mode]
+            self.found.files[key] = [name, facts.st_ino, facts.st_uid, facts.st_gid, facts.st_mode]
             return facts
         return None
 
@@ -261,8 +274,20 @@ def _read_mappings(process: Process) -> Iterator[tuple[str, str, str, str]]:
         yield addresses, rights, f"{device} {inode}", name.strip(" ")
 
 
-def _appends(descriptor: Descriptor) -> bool:
-    return bool(int(descriptor.details["flags"], 8) & os.O_APPEND)
+def _stat_unless_deleted(link: Path) -> os.stat_result | None:
+    """Return the status of an open file; None if another node has deleted it, which its name does not show."""
+    try:
+        facts = link.stat()
+    except OSError as problem:
+        if problem.errno != errno.ESTALE:
+            raise
+        return None
+    return facts if facts.st_nlink else None
+
+
+def _is_regular(link: Path) -> bool:
+    facts = _stat_unless_deleted(link)
+    return bool(facts and stat.S_ISREG(facts.st_mode))
 
 
 def _is_exhausted(pipe: Descriptor) -> bool:

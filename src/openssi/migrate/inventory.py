@@ -49,7 +49,8 @@ def is_resident(process: Process, uid: int) -> bool:
         is_shell = process.title.startswith("-") or (
             process.field("tty_nr") and process.field("session") == process.pid
         )
-        if is_shell or process.name in _OF_THE_LOGIN or process.state == "Z" or process.job:
+        is_onnode = process.title.startswith("ssh: ") and process.title.endswith("[mux]")  # its open connection
+        if is_shell or is_onnode or process.name in _OF_THE_LOGIN or process.state == "Z" or process.job:
             return False
         return is_of_login(process) and uid in (0, process.uids[0]) and not (AWAY / str(process.pid)).exists()
     return False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import queue
 import select
 import signal
 import threading
@@ -37,8 +38,9 @@ class Keeper:
     def __init__(self, workplace: criu.Workplace, node: int, home: Connection) -> None:
         self._workplace, self._node, self._home = workplace, node, home
         self._group = CGROUPS / Process(os.getpid()).cgroup[1:] / "job"
-        self._lock = threading.Lock()  # of the streams, between the loop and the thread of a request
+        self._lock = threading.Lock()  # of the streams, between the loop and the thread of the requests
         self._wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._requests: queue.SimpleQueue[Frame] = queue.SimpleQueue()
         self._streams: Streams | None = None
         self._is_running = self._is_paused = self._has_exited = self._has_left = self._is_stopped_by_home = False
         self._numbers: set[int] = set()  # those of the job that a node may hold
@@ -141,6 +143,7 @@ class Keeper:
             signal.signal(number, lambda *_: None)
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTOU])
         signal.set_wakeup_fd(self._wake[1], warn_on_full_buffer=False)
+        threading.Thread(target=self._answer_all, daemon=True).start()
         tick = ping = 0.0
         while self._take_turn():
             if (now := time.monotonic()) >= tick:
@@ -177,7 +180,7 @@ class Keeper:
 
     def _obey(self, frame: Frame) -> None:
         if frame.kind == frames.REQUEST:
-            threading.Thread(target=self._answer, args=(frame,), daemon=True).start()
+            self._requests.put(frame)
         elif frame.kind == frames.ENDED:
             self._placeholders.release(frame.value["ended"])
             self._placeholders.announce(frame.value["node"])
@@ -187,6 +190,11 @@ class Keeper:
                     self._pass_signal(frame.channel, *frames.TARGET.unpack(frame.data))
                 else:
                     self._streams.obey(frame)
+
+    def _answer_all(self) -> None:
+        """The thread that restores the job is its parent, and must not end: the job may have asked for a signal then."""
+        while True:
+            self._answer(self._requests.get())
 
     def _answer(self, frame: Frame) -> None:
         methods: dict[str, Callable[..., Any]] = {"restore": self.restore, "start": self.start}

@@ -11,6 +11,7 @@ from functools import cached_property
 from pathlib import Path
 
 PINNED = "OPENSSI_PINNED"  # in the environment of what onnode -p starts
+_PF_EXITING = 4
 _UNIT = re.compile(r"/openssi-job-(\d+)-(\d+)-\w+\.service(/|$)")
 
 
@@ -54,6 +55,13 @@ class Process:
         """A letter as in ps(1)."""
         return self._stat[1][0]
 
+    @property
+    def is_ending(self) -> bool:
+        """True from the moment at which it begins to exit, as read now; it raises nothing."""
+        with suppress(OSError):
+            return bool(Process(self.pid).field("flags") & _PF_EXITING)
+        return True
+
     def field(self, name: str) -> int:
         """Return a number of its file stat, by its name in proc_pid_stat(5); times are in clock ticks."""
         places = {
@@ -62,6 +70,7 @@ class Process:
             "session": 3,
             "tty_nr": 4,
             "tpgid": 5,
+            "flags": 6,
             "utime": 11,
             "stime": 12,
             "starttime": 19,

@@ -16,7 +16,8 @@ from openssi.migrate.processes import PINNED, Process, list_tree, parse_fields
 MOST_TASKS = 1000
 _NAMESPACES = ("cgroup", "ipc", "mnt", "net", "pid", "pid_for_children", "user", "uts")
 _WAKE_ALARM = 1 << 35  # pam_systemd gives it to every login at a seat
-_OF_LOGINS = re.compile(r"/user\.slice/.*\.scope(/|$)|/openssi-guests\.service/user-")
+# A console that logs in without PAM stays in the unit of its getty.
+_OF_LOGINS = re.compile(r"/user\.slice/.*\.scope(/|$)|/openssi-guests\.service/user-|/system\.slice/[^/]*getty\.slice/")
 _AMD64 = re.compile(rb"\x7fELF\x02.{13}\x3e\0", re.DOTALL)
 
 
@@ -45,18 +46,21 @@ def judge_job(pid: int, uid: int, local: Collection[str], streams: list[Stream] 
 
     ``local`` are the directories that each node has for itself; ``streams`` those of a job that has a keeper.
     """
-    tree, reasons = [], []
+    tree, reasons, tasks = [], [], 0
     for process in list_tree(pid):
         with suppress(FileNotFoundError, ProcessLookupError):
             # What is not the user's own is not looked into for him.
             if not _belongs_to(process, uid):
                 reason = f"{process.label} has another user or has changed its privileges"
                 return Verdict([Process(pid)], Holdings(), [reason])
-            reasons += [f"{process.label} {reason}" for reason in _judge_process(process, tree[0] if tree else process)]
+            own = [f"{process.label} {reason}" for reason in _judge_process(process, tree[0] if tree else process)]
+            # A child that ends while it is looked at has half of its facts; none does so while the job is frozen.
+            reasons += [] if tree and process.state != "Z" and process.is_ending else own
+            tasks += len(process.threads)
             tree.append(process)
     if not tree or tree[0].pid != pid:
         raise ProcessLookupError
-    if sum(len(process.threads) for process in tree) > MOST_TASKS:
+    if tasks > MOST_TASKS:
         return Verdict(tree, Holdings(), [f"{tree[0].label} has more than {MOST_TASKS} processes and threads"])
     holdings = examine_holdings(tree, local, streams)
     whole = [*(_judge_origin(tree) if streams is None else ()), *_judge_ipc(uid)]
@@ -64,9 +68,9 @@ def judge_job(pid: int, uid: int, local: Collection[str], streams: list[Stream] 
 
 
 def _belongs_to(process: Process, uid: int) -> bool:
-    # The files of a process that is not dumpable are root's, and so are a zombie's.
-    owner = uid if process.state == "Z" else (process.path / "status").stat().st_uid
-    return {owner, *process.uids} == {uid}
+    # The files of a process that is not dumpable are root's, and so are those of one that ends.
+    is_dumpable = (process.path / "status").stat().st_uid == uid or process.is_ending
+    return is_dumpable and set(process.uids) == {uid}
 
 
 def _judge_process(process: Process, first: Process) -> Iterator[str]:
@@ -74,7 +78,7 @@ def _judge_process(process: Process, first: Process) -> Iterator[str]:
         if process is first or len(process.threads) > 1:
             yield "has ended, or its first thread has"
         return
-    if not process.read("cmdline"):
+    if process is first and not process.read("cmdline"):
         yield "is a thread of the kernel, or is ending"
         return
     if process.state == "T":

@@ -128,6 +128,11 @@ def test_a_stopped_child_keeps_its_whole_tree_here(start):
     assert judge(parent).reasons == [f"{Process(child).label} is stopped: continue it first"]
 
 
+def test_children_that_come_and_go_are_no_reason(start):
+    pid = start("exec 2>log; sh -c 'echo $$; while :; do /bin/true | /bin/true; done'; :")
+    assert {reason for _ in range(100) for reason in judge(pid).reasons} == set()
+
+
 def test_nothing_is_told_of_a_child_that_belongs_to_another_user(start):
     child = start(f"setpriv --reuid {USER} HOLDER listen; :", 0)
     (reason,) = judge(Process(child).field("ppid"), user=0).reasons

@@ -27,7 +27,7 @@ PROGRAMS = {
     "counter": "bash -c 'echo pid=$$; for i in {1..3000}; do echo $i; [ -e hurry ] || sleep .5; done; exit 3'",
     "python": f"""python3 -u -c "import os, time, hashlib; print(f'pid={{os.getpid()}}'); h = hashlib.sha256()
 for i in range(3000): h.update(b'x'); print(i, h.hexdigest()[:8]); {PACE}" """,
-    "threads": f"sh -c 'echo pid=$$; exec {HERE}/paced_threads'",
+    "threads": f"sh -c 'echo pid=$$; exec setpriv --pdeathsig KILL {HERE}/paced_threads'",
     "pipeline": f"""seq 200000 | python3 -c "import os, sys, time; print(f'pid={{os.getpid()}}', file=sys.stderr)
 for line in sys.stdin: print(line * 2, end=''); int(line) % 200 or {PACE}
 sys.exit(4)" | md5sum""",
