@@ -12,6 +12,7 @@ from typing import Any
 
 from openssi.core import config, files, platforms
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 from openssi_build.stored_format import FORMAT, read_numbered_toml
 
 DAY_S = 86400
@@ -362,7 +363,7 @@ def edit_settings(root: Path, table: str, values: Mapping[str, object]) -> None:
     Error, with nothing written, when the result would not have exactly these values.
     """
     path = root / "openssi.toml"
-    text = config.read_toml_text(path) if path.exists() else ""
+    text = edited_files.read_toml_text(path) if path.exists() else ""
     edited = set_toml_values(text, table, values)
     before = tomllib.loads(text)
     if tomllib.loads(edited) != {**before, table: {**before.get(table, {}), **values}}:

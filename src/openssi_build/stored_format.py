@@ -17,6 +17,7 @@ from typing import TypeVar
 from openssi import __version__
 from openssi.core import config
 from openssi.core.errors import Error
+from openssi.core.text import edited_files
 
 T = TypeVar("T")
 
@@ -46,5 +47,5 @@ def refuse_newer_json(content: bytes | None, where: str) -> None:
 def read_numbered_toml(path: Path, schema: type[T]) -> T:
     """Read a file as config.read_toml() does; one of a format above FORMAT raises NewerFormatError, whatever keys it has."""
     with contextlib.suppress(OSError, ValueError, RecursionError):
-        refuse_newer_format(tomllib.loads(config.read_toml_text(path)), str(path))
+        refuse_newer_format(tomllib.loads(edited_files.read_toml_text(path)), str(path))
     return config.read_toml(path, schema)

@@ -32,17 +32,12 @@ def read_toml(path: Path, schema: type[T]) -> T:
     and key if a key is unknown, missing or ill-typed, or if a ``__post_init__`` raises ValueError.
     """
     try:
-        text = read_toml_text(path)
+        text = edited_files.read_toml_text(path)
     except FileNotFoundError:
         raise Error(f"{path}: no such file", hint="expected a TOML file") from None
     except OSError as problem:
         raise Error(f"{path}: {problem.strerror}", hint="expected a file that can be read") from None
     return parse_toml(text, schema, str(path))
-
-
-def read_toml_text(path: Path) -> str:
-    """Return the text of the TOML file ``path`` as tomllib takes it, however it was saved; raises OSError or Error."""
-    return edited_files.read_edited_text(path, edited_files.TOML_COMMENTS)
 
 
 def parse_toml(text: str, schema: type[T], where: str) -> T:

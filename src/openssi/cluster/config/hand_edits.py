@@ -42,7 +42,7 @@ def normalize_files(root: Path, say: Callable[[str], None]) -> None:
     numbers = [node.number for node in clustertab.read_clustertab(root / configuration.TABLE)]
     readers: dict[str, Callable[[Path], str]] = {
         configuration.TABLE: lambda path: clustertab.normalize_clustertab(edited_files.read_edited_text(path)),
-        configuration.SETTINGS: partial(edited_files.read_edited_text, free=edited_files.TOML_COMMENTS),
+        configuration.SETTINGS: edited_files.read_toml_text,
         configuration.PERNODE: lambda path: edited_files.read_edited_text(path).replace("\u00a0", " "),
         **{f"cluster/node{number}/etc/nodename": _read_name_line for number in numbers},
     }

@@ -38,6 +38,7 @@ _TITLES = {
     "device": r"(boot)?device",
 }
 _BMC = re.compile(r"(?i)(?<![a-z])(bmc|ipmi|ilo|i?drac|mgmt|management)")
+_FAILED = re.compile(r"#(N/A|NV|[A-Z]{3,}[!?]|DIV/0!)(?![\w/])")  # a formula of the spreadsheet, and no comment
 _WORDS = {"mac": "MAC", "ip": "address", "nodename": "name"}
 _HINT = "a line has a MAC, and may have number, address and name; a header names the columns"
 
@@ -119,9 +120,12 @@ def parse_machine_table(text: str, where: str, say: Callable[[str], None] = lamb
 
 def _split_rows(text: str, separator: str, where: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the lines with cells, without comments, rules and empty lines."""
-    lines = ["" if re.match(r'\s*"?#(?![ \t]*"?[\t;,|]\s*"?\w)', line) else line for line in text.split("\n")]
+    lines = [
+        "" if re.match(r'\s*"?#(?![ \t]*"?[\t;,|]\s*"?\w)', line) and not _FAILED.match(line.lstrip(' \t"')) else line
+        for line in text.split("\n")
+    ]
     if separator == " ":
-        lines = [" ".join(line.partition("#")[0].split()) for line in lines]
+        lines = [" ".join(_cut_comment(line).split()) for line in lines]
     reader = csv.reader((f"{line}\n" for line in lines), delimiter=separator, skipinitialspace=True)
     start = 1
     try:
@@ -134,8 +138,16 @@ def _split_rows(text: str, separator: str, where: str) -> Iterator[tuple[int, li
         raise Error(f"{where}: line {start}: {problem}", hint=_HINT) from None
 
 
+def _cut_comment(line: str) -> str:
+    if not _is_machine(line.replace('"', "").split()):
+        return line  # a header may have # as a title
+    return line[: next((at for at, sign in enumerate(line) if sign == "#" and not _FAILED.match(line, at)), None)]
+
+
 def _drop_comment(cells: list[str], separator: str) -> list[str]:
     """Return ``cells`` up to a comment. In a spreadsheet, # may be a title or part of a cell, so it ends the last cell alone."""
+    if any(map(_FAILED.fullmatch, cells)):
+        return cells
     if cells[:1] == ["#"] and "mac" not in map(_find_kind, cells):
         return []
     if separator == "\t" and _is_machine(cells) and not any(re.fullmatch(r"#\S*", cell) for cell in cells[:-1]):
@@ -226,7 +238,9 @@ def _make_machine(line: int, cells: Iterator[tuple[str, str]]) -> Machine:
     pairs = list(cells)
     macs = [mac for kind, cell in pairs if kind == "mac" for mac in _split_macs(cell)]
     for _, cell in pairs:
-        if re.fullmatch(r"[0-9][.,0-9]*E\+[0-9]+", cell):
+        if _FAILED.fullmatch(cell):
+            raise ValueError(f"'{cell}': a formula of the spreadsheet has failed")
+        if re.fullmatch(r"[0-9][.,0-9]*E\+(09|[1-9][0-9]+)", cell):
             raise ValueError(f"'{cell}': the spreadsheet has made a number of the MAC; format that column as text")
     if not macs:
         raise ValueError(f"no MAC in '{' '.join(cell for _, cell in pairs)}': expected such as 52:54:00:12:34:56")

@@ -25,7 +25,8 @@ _STRAY = "[\udc80-\udcff]"  # as surrogateescape leaves them
 def decode_text(content: bytes, where: str, free: str = COMMENTS) -> str:
     """Return ``content``, in UTF-8, UTF-16 or UTF-32, without byte order marks and with newlines as its line ends.
 
-    Other bytes are read as Windows-1252 in the places that ``free`` matches; elsewhere Error names ``where`` and the line.
+    Other bytes are read as Windows-1252 in the places that ``free`` matches; elsewhere Error names ``where`` and the line,
+    as it does for a null byte or a terminal's escape character before a comment.
     """
     encoding = _find_encoding(content)
     try:
@@ -35,14 +36,20 @@ def decode_text(content: bytes, where: str, free: str = COMMENTS) -> str:
     if "\r" in text:
         text = re.sub(r"\r\r?\n|\r", "\n", text)  # a second conversion to DOS doubles the CR
     text = text.removesuffix("\x1a")  # the end of a file to DOS
+    if ("\0" in text or "\x1b" in text) and free != ANYWHERE:
+        for number, line in enumerate(text.split("\n"), 1):
+            if sign := re.search("[\0\x1b]", line.partition("#")[0]):
+                raise Error(
+                    f"{where}: line {number}: the control character {sign[0]}", hint="remove it, or type the line again"
+                )
     if text.isascii():
         return text
     text = re.sub("(?m)^\ufeff+", "", text)  # files that were joined have several
     if re.search(_STRAY, text):
         text = re.sub(free, _decode_stray_bytes, text)
     if stray := re.search(_STRAY, text):
-        line = text.count("\n", 0, stray.start()) + 1
-        raise Error(f"{where}: line {line}: not UTF-8", hint="save it as UTF-8")
+        number = text.count("\n", 0, stray.start()) + 1
+        raise Error(f"{where}: line {number}: not UTF-8", hint="save it as UTF-8")
     return text
 
 
@@ -75,6 +82,15 @@ def read_edited_text_or_empty(path: Path, free: str = COMMENTS) -> str:
         return read_edited_text(path, free)
     except (FileNotFoundError, NotADirectoryError):
         return ""
+
+
+def read_toml_text(path: Path) -> str:
+    """Return the text of the TOML file ``path`` as tomllib takes it, however it was saved; raises OSError or Error."""
+    text = read_edited_text(path, TOML_COMMENTS)
+    if "\u00a0" not in text:
+        return text
+    # Web pages indent with no-break spaces; those in strings and comments stay.
+    return re.sub(f"{TOML_COMMENTS}|\u00a0", lambda match: " " if match[0] == "\u00a0" else match[0], text)
 
 
 def split_lines(text: str) -> Iterator[tuple[int, list[str]]]:

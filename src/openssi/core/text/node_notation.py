@@ -20,7 +20,7 @@ def evaluate_node_set(text: str, groups: Mapping[str, Sequence[int]], find: Call
     Error also if ``text`` is no set, or has a group that is not in ``groups``.
     """
     # Blanks beside a sign mean nothing; between two nodes they must not make one of them, 23 of "2 3".
-    words = re.sub(r"\s*([-,:!&^/\[])\s*|\s*(\])", r"\1\2", text.strip().replace("\u2013", "-"))
+    words = re.sub(r"\s*([-,:!&^/])\s*|(\[)\s*|\s*(\])", r"\1\2\3", text.strip().replace("\u2013", "-"))
     if not words:
         return []
     parts = [",", *_OPERATORS.split(re.sub(r"\s+|:", ",", words))]

@@ -8,7 +8,7 @@ import tomllib
 from pathlib import Path
 
 from openssi.core.errors import Error
-from openssi.core.text.edited_files import TOML_COMMENTS, read_edited_text
+from openssi.core.text.edited_files import read_toml_text
 
 
 def keep_comments(path: Path, text: str) -> str:
@@ -18,7 +18,7 @@ def keep_comments(path: Path, text: str) -> str:
     """
     values = tomllib.loads(text)
     try:
-        old_text = read_edited_text(path, TOML_COMMENTS)
+        old_text = read_toml_text(path)
         old_values = tomllib.loads(old_text)
     except (FileNotFoundError, Error, tomllib.TOMLDecodeError):
         return text

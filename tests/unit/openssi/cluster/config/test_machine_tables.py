@@ -91,6 +91,9 @@ def test_the_columns_of_the_bmc_and_other_columns_are_left_out_and_named() -> No
         (f'MAC,Note\n{A},"19 inch\n{B},\n', "line 2: a quote is not closed"),
         (f"Onboard MAC,BMC MAC\n{A},{B}\n", "line 1: the columns of the BMC"),
         (f"MAC,BMC MAC\n,{B}\n", "line 1: the columns of the BMC"),
+        (f"Number,MAC\n#N/A,{A}\n8,{B}\n", "line 2: '#N/A': a formula"),
+        (f"8;{B};#REF!\n", "line 1: '#REF!': a formula"),
+        (f"8 {B} #NAME? # new\n", "line 1: '#NAME.': a formula"),
         ("Rack 1\n", "rack: no node"),
     ],
 )

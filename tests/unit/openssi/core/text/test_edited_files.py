@@ -32,7 +32,7 @@ def test_toml_has_the_values_of_the_clean_file_and_keeps_its_comments(
     path.write_bytes(content)
     assert config.read_toml(path, Example) == Example("a # b", (2, 3))
     changed = keep_comments(path, 'name = "c"\nnodes = [2, 3]\n')
-    assert changed.count("Jürgen") == config.read_toml_text(path).count("Jürgen")
+    assert changed.count("Jürgen") == edited_files.read_toml_text(path).count("Jürgen")
 
 
 @pytest.mark.parametrize("value", [b'"#\xfc"', b"'#\xfc'", b'"\\"#\xfc"', b'"""a"#\xfc"""'])
@@ -49,6 +49,17 @@ def test_any_bytes_are_text_that_can_be_written_or_an_error(content: bytes) -> N
     except Error:
         return
     assert b"\r" not in text.encode()
+
+
+def test_toml_pasted_from_a_web_page_is_read(tmp_path: Path) -> None:
+    (tmp_path / "a.toml").write_text('\u00a0name\u00a0=\u00a0"a\u00a0b"\n', encoding="utf-8")
+    assert config.read_toml(tmp_path / "a.toml", Example).name == "a\u00a0b"
+
+
+@pytest.mark.parametrize("content", [b"make\n\x1b[32mninja\n", b"# \0\nninja\0\n"])
+def test_a_control_character_does_not_become_part_of_a_name(content: bytes) -> None:
+    with pytest.raises(Error, match="list: line 2: the control character"):
+        edited_files.decode_text(content, "list")
 
 
 def test_joined_files_lose_each_mark() -> None:
