@@ -49,7 +49,8 @@ static pid_t witness_pid;
 static int home = -1, witness = -1, terminal = NONE;
 static uint8_t channels[3]; /* of each descriptor: the one that stands for all with its file */
 static size_t unanswered;   /* bytes of input */
-static int is_reading, is_broken[3], has_ended;
+static int is_reading, is_broken[3], has_ended, has_lost_output;
+static int source; /* of the job's input: the terminal, unless that comes by a pipe */
 
 static void give_up(const char *reason, int size) {
     struct stat file;
@@ -75,7 +76,20 @@ static int hear(void *data, size_t size) {
     return 1;
 }
 
-static int is_in_front(void) { return terminal != NONE && tcgetpgrp(terminal) == getpgrp(); }
+static void hang_up(void) {
+    tell('C', terminal, NULL, 0);
+    is_broken[terminal] = 1;
+    source = source == terminal ? -1 : source;
+    terminal = NONE;
+}
+
+/* Return whether the terminal is ours to read; one that controls no session any more is. */
+static int is_in_front(void) {
+    if (terminal == NONE) return 0;
+    pid_t group = tcgetpgrp(terminal);
+    if (group < 0 && !isatty(terminal)) return hang_up(), 0;
+    return group < 0 || group == getpgrp();
+}
 
 static void tell_terminal(void) {
     struct termios modes;
@@ -115,24 +129,40 @@ static void pass_signal(int signals) {
         return;
     }
     if (number == SIGPIPE && info.ssi_pid == (uint32_t)getpid()) return; /* of our own write */
-    if (number == SIGCONT && witness_pid > 0) kill(witness_pid, SIGCONT); /* so this one is always for the group */
-    if (write(witness, &number, 1) == 1 && read(witness, &seen, 1) != 1) seen = 0;
+    if (write(witness, &number, 1) == 1) {
+        /* It may have been stopped with the group, and we alone continued. */
+        while (witness_pid > 0 && !poll(&(struct pollfd){witness, POLLIN, 0}, 1, 1000)) kill(witness_pid, SIGCONT);
+        if (read(witness, &seen, 1) != 1) seen = 0;
+    }
+    int is_of_terminal = info.ssi_code == SI_KERNEL && memchr((char[]){SIGINT, SIGQUIT, SIGTSTP, SIGWINCH, SIGHUP, SIGCONT}, number, 6);
     if (number == SIGCONT || number == SIGWINCH) tell_terminal();
-    int32_t target[2] = {0, info.ssi_code == SI_KERNEL ? TERMINAL : seen ? GROUP : PROCESS};
+    int32_t target[2] = {0, is_of_terminal ? TERMINAL : seen || number == SIGCONT ? GROUP : PROCESS};
     tell('K', number, target, sizeof target);
 }
 
 static void pass_input(void) {
     static char data[65536];
-    int is_terminal = channels[0] == terminal;
-    ssize_t size = read(0, data, sizeof data);
-    if (size < 0 && (errno == EAGAIN || (is_terminal && !is_in_front()))) return;
-    if (size < 0 || (size == 0 && !(is_terminal && isatty(0)))) is_reading = 0; /* a terminal goes on after Ctrl-D */
+    int is_terminal = source == terminal;
+    ssize_t size = read(source, data, sizeof data);
+    if ((size < 0 && errno == EAGAIN) || (size <= 0 && is_terminal && !is_in_front())) return;
+    if (size < 0 || (size == 0 && !is_terminal)) is_reading = 0; /* a terminal goes on after Ctrl-D */
     unanswered += size > 0 ? size : 0;
     tell('I', 0, data, size > 0 ? size : 0);
 }
 
+/* The job's own writes have succeeded: only our exit status can tell. */
+static void lose_output(void) {
+    dprintf(2, "migrate: process %d: write error: %s\n", getpid(), strerror(errno));
+    has_lost_output = 1;
+}
+
+/* NFS reports some errors only when a file is closed. */
+static void flush_channel(int channel) {
+    if (channel != NONE && close(dup(channel)) && errno != EBADF) lose_output();
+}
+
 static void close_channel(int channel) {
+    flush_channel(channel);
     for (int fd = 0; fd < 3; fd++)
         if (channels[fd] == channel) {
             int nothing = open("/dev/null", O_RDWR);
@@ -161,7 +191,8 @@ static void end(int status, int is_alone) {
     }
     setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
     if (WIFSIGNALED(status)) suffer(WTERMSIG(status));
-    _exit(WEXITSTATUS(status));
+    for (int fd = 1; fd < 3; fd++) flush_channel(channels[fd]);
+    _exit(has_lost_output && !status ? LOST : WEXITSTATUS(status));
 }
 
 /* Write what a pipe or terminal with room takes without waiting; return whether the frame is done. */
@@ -171,13 +202,16 @@ static int write_output(struct frame *frame) {
     size_t size = frame->head.size - frame->done;
     if (!frame->head.size) close_channel(channel);
     if (!size || is_broken[channel]) return 1;
-    if (size > PIPE_BUF && (fstat(channel, &file) || !S_ISREG(file.st_mode))) size = PIPE_BUF;
+    if (size > PIPE_BUF && (fstat(channel, &file) || !S_ISREG(file.st_mode))) { /* whole lines: the pipe may have other writers */
+        unsigned char *start = frame->data + frame->done, *newline = memrchr(start, '\n', PIPE_BUF);
+        size = newline ? newline + 1 - start : PIPE_BUF;
+    }
     ssize_t written = write(channel, frame->data + frame->done, size);
     if (written < 0 && errno == EAGAIN) return 0;
     if (written >= 0) return (frame->done += written) == frame->head.size;
+    if (channel == terminal) return hang_up(), 1;
     is_broken[channel] = 1;
-    if (channel == terminal) return 1; /* hung up: a job that survives this goes on */
-    if (errno != EPIPE) dprintf(2, "migrate: process %d: write error: %s\n", getpid(), strerror(errno));
+    if (errno != EPIPE) lose_output();
     tell('C', channel, NULL, 0);
     return 1;
 }
@@ -241,6 +275,7 @@ static void join_home(void) {
     home = socket(AF_UNIX, SOCK_STREAM, 0);
     if (connect(home, (struct sockaddr *)&address, sizeof address) || !hear(&head, sizeof head) || !hear(channels, sizeof channels)) lose_home();
     terminal = head.channel;
+    source = channels[0] == NONE || channels[0] == terminal ? terminal : 0;
 }
 
 int main(void) {
@@ -248,7 +283,10 @@ int main(void) {
     sigfillset(&every);
     memset(channels, NONE, sizeof channels);
     /* These timers outlast execve(), and the job has them too. */
-    for (int timer = ITIMER_REAL; timer <= ITIMER_PROF; timer++) setitimer(timer, &(struct itimerval){0}, NULL);
+    for (int timer = ITIMER_REAL; timer <= ITIMER_PROF; timer++) {
+        setitimer(timer, &(struct itimerval){0}, NULL);
+        signal((int[]){SIGALRM, SIGVTALRM, SIGPROF}[timer], SIG_IGN); /* drops one that is pending; later ones are blocked, and arrive */
+    }
     prctl(PR_SET_NAME, getenv("NAME") ?: "stand-in");
     close_range(3, ~0U, 0);
     for (int fd; (fd = open("/dev/null", O_RDWR)) >= 0 && (fd < 3 || close(fd));) continue;
@@ -259,11 +297,12 @@ int main(void) {
     int signals = signalfd(-1, &every, 0), was_in_front = -1;
     for (;;) {
         /* A shell gives the terminal to a job that runs without any signal. */
-        int in_front = is_in_front(), may_read = is_reading && unanswered < WINDOW && (channels[0] != terminal || in_front);
+        int in_front = is_in_front();
+        int may_read = is_reading && unanswered < WINDOW && (source != terminal || in_front);
         if (in_front != was_in_front) tell_terminal();
         was_in_front = in_front;
         struct pollfd events[] = {
-            {home, POLLIN, 0}, {has_ended ? -1 : signals, POLLIN, 0}, {may_read ? 0 : -1, POLLIN, 0}, {first ? first->head.channel : -1, POLLOUT, 0},
+            {home, POLLIN, 0}, {has_ended ? -1 : signals, POLLIN, 0}, {may_read ? source : -1, POLLIN, 0}, {first ? first->head.channel : -1, POLLOUT, 0},
         };
         poll(events, 4, terminal != NONE && !in_front && !has_ended ? 300 : -1);
         if (events[1].revents) pass_signal(signals);

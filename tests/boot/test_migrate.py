@@ -37,7 +37,7 @@ def test_a_job_at_a_terminal_goes_to_another_node_and_comes_home(walk):
     "case",
     [
         *("counter", "python", "threads", "pipeline", "sqlite", "terminal"),
-        *("signals", "log_of_a_script", "refusals", "replaced_file", "emptied_node"),
+        *("signals", "hang_up", "leaving_again", "log_of_a_script", "refusals", "replaced_file", "emptied_node"),
     ],
 )
 def test_a_job_that_visits_three_nodes_behaves_as_one_that_stays(walk, case):

@@ -18,6 +18,14 @@ pytestmark = [pytest.mark.boot, pytest.mark.exhaustive, pytest.mark.timeout(6 * 
 
 ALICE = "setpriv --reuid alice --regid alice --init-groups"
 FAULTS = {"power": 2, "link": 6, "home": 5, "keeper": 6, "socket": 3, "": 3}  # in 25 moves
+# What the target has when the fault comes: a keeper, room for the checkpoint, the checkpoint, the frozen copy, the running job.
+PHASES = (
+    "/run/openssi-migrate/job-*",
+    "/run/openssi-migrate/job-*/images",
+    "/dev/shm/openssi-migrate.*/last",
+    "/sys/fs/cgroup/user.slice/*/openssi-job-*/job",
+    "/run/openssi-migrate/job-*/guest",
+)
 MOVES_OF_A_JOB = 3  # first moves are a case of their own
 
 
@@ -42,12 +50,10 @@ class Job:
 
     def is_alive(self):
         """Wait until it has ended, or has counted on by more than what may have been on its way."""
-        if (lines := len(self.read("out"))) and self.read("out")[-1].startswith("status"):
-            return False
-        wait = (
-            f"until [ $(wc -l <{self.name}.out) -gt {lines + 2} ] || grep -q ^status {self.name}.out; do sleep 1; done"
+        count = f"$(wc -l <{self.name}.out)"
+        self.walk.ok(
+            f"n={count}; until [ {count} -gt $((n + 2)) ] || grep -q ^status {self.name}.out; do sleep 1; done"
         )
-        self.walk.ok(wait)
         return not self.read("out")[-1].startswith("status")
 
     def finish(self):
@@ -98,10 +104,6 @@ def test_in_25_moves_no_job_runs_twice_and_none_is_lost_but_with_its_node_or_ser
     faults = list(Counter(FAULTS).elements())
     chance.shuffle(faults)
     job = Job(walk, "first").start()
-    began = time.monotonic()
-    walk.ok(f"{ALICE} migrate 2 {job.pid} && {ALICE} migrate 3 {job.pid}")
-    usual_s = (time.monotonic() - began) / 2  # it only spreads the faults over a move
-    job.node, job.moves = 3, 2
     for turn, fault in enumerate(faults):
         # Node 1 serves the root, and node 2 boots from disks that a resumed copy shares.
         choices = {3} if fault == "power" else {1, 2, 3}
@@ -110,7 +112,8 @@ def test_in_25_moves_no_job_runs_twice_and_none_is_lost_but_with_its_node_or_ser
             job = Job(walk, f"job{turn}").start()
         target = chance.choice(sorted(choices - {job.node}))
         walk.ok(f"rm -f said; setsid -f sh -c '{ALICE} migrate {target} {job.pid} >saying 2>&1; mv saying said'")
-        time.sleep(chance.uniform(0.1, 1) * usual_s)
+        phase = chance.choice(PHASES)
+        walk.ok(f"until compgen -G '{phase}' >/dev/null || [ -e /home/alice/said ]; do sleep .1; done", on=target)
         killed = inflict(walk, fault, job, target, chance)
         said = walk.ok("until [ -e said ]; do sleep 1; done; cat said")
         has_moved = f"{job.pid} runs on node {target}" in said

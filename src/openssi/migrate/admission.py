@@ -42,7 +42,7 @@ def measure_needs(verdict: Verdict) -> Needs:
     """Return the needs of a job that runs here: it may have looked for any instruction that this processor has."""
     tree = verdict.tree
     numbers = [thread for process in tree for thread in process.threads]
-    memory = sum(process.memory for process in tree)
+    memory = sum(process.memory for process in tree) + sum(verdict.holdings.memory_files.values())
     return Needs(tree[0].uids[0], memory, numbers, verdict.holdings.directories, *_describe_machine())
 
 

@@ -18,7 +18,7 @@ NO_CHANNEL = 255
 INPUT = b"I"  # empty at its end
 OUTPUT = b"O"  # likewise
 ACKNOWLEDGED = b"A"  # COUNT bytes of the channel were written
-CLOSED = b"C"  # the channel has no reader any more
+CLOSED = b"C"  # the channel has no reader any more, or the terminal has hung up
 SIGNAL = b"K"  # the channel is the signal, the data a TARGET
 MODES = b"T"  # the kernel's struct termios
 SIZE = b"W"  # struct winsize
@@ -33,6 +33,8 @@ REQUEST = b"Q"
 ANSWER = b"Y"
 REFUSAL = b"N"  # message and hint
 ENDED = b"G"  # numbers of processes and threads
+CONTINUED = b"V"  # the job's first process
+PING = b"P"  # home repeats it
 
 COUNT = struct.Struct("<i")
 TARGET = struct.Struct("<ii")  # a process, 0 for the job's first; and one of:

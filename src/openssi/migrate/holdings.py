@@ -89,12 +89,13 @@ class Holdings:
     """The findings for a job.
 
     ``files`` has, for each open or mapped file, its path and what identifies it on every node; ``directories`` the device number of each
-    open directory; ``written`` the links in /proc of the files that may have unwritten pages.
+    open directory; ``memory_files`` the bytes of each memfd; ``written`` the links in /proc of the files that may have unwritten pages.
     """
 
     streams: list[Stream] = field(default_factory=list)
     files: dict[str, list[str | int]] = field(default_factory=dict)
     directories: dict[str, int] = field(default_factory=dict)
+    memory_files: dict[int, int] = field(default_factory=dict)
     written: list[Path] = field(default_factory=list)
     reasons: list[str] = field(default_factory=list)
 
@@ -197,7 +198,8 @@ class _Examination:
             thing = "a pipe" if name.startswith("pipe:") else name.removeprefix("anon_inode:")
             self.refuse(process, f"shares {thing} (descriptor {descriptor.number}) with {sharer.process.label}")
         elif _MEMORY.fullmatch(name):
-            self.examine_sharing(process, descriptor.path.stat(), "memory")
+            self.examine_sharing(process, memory := descriptor.path.stat(), "memory")
+            self.found.memory_files[memory.st_ino] = memory.st_blocks * 512
         elif name.startswith("/dev/") and descriptor.path.is_char_device():
             if name != "/dev/null":
                 self.refuse(process, f"has the device {name} open")
@@ -231,7 +233,8 @@ class _Examination:
         elif not name.startswith("/") or stat.S_IFMT(facts.st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
             self.refuse(process, f"{verb} {name}, which is neither a regular file nor a directory")
         else:
-            self.found.files[key] = [name, facts.st_ino, facts.st_uid, facts.st_gid, facts.st_mode]
+            access = link.lstat().st_mode  # whether it is open for reading, for writing, or as a path alone
+            self.found.files[key] = [name, facts.st_ino, facts.st_uid, facts.st_gid, facts.st_mode, access]
             return facts
         return None
 

@@ -50,7 +50,8 @@ class Home:
         self._postponed: list[Frame] | None = None  # what came for the job during a move
         self._to_stand_in: queue.SimpleQueue[Frame | None] = queue.SimpleQueue()
         self._ended: list[int] = []  # since the last checkpoint
-        self._is_private = self._has_exited = self._is_stopped = False
+        self._is_private = self._has_exited = False
+        self._is_stopped = self._runs_again = False  # the stand-in; and the job, which was continued on its own node
 
     @property
     def has_moved(self) -> bool:
@@ -98,10 +99,14 @@ class Home:
         return move.as_json()
 
     def wait(self) -> None:
-        """Wait until the stand-in has ended, then end the job. Meanwhile pass on SIGSTOP, which the stand-in cannot."""
+        """Wait until the stand-in has ended, then end the job. Meanwhile do what a stopped stand-in cannot."""
         while not self._has_ended.wait(_WATCH_S):
             with self._lock, suppress(OSError):
-                if not self._is_stopped and not self._has_exited and Process(self.pid).state == "T":
+                if Process(self.pid).state != "T":
+                    continue
+                if self._runs_again or self._has_exited:
+                    signal.pidfd_send_signal(self._handle, signal.SIGCONT)
+                elif not self._is_stopped:
                     self._is_stopped = True
                     self._pass_to_job(Frame(frames.SIGNAL, signal.SIGSTOP, frames.TARGET.pack(0, frames.GROUP)))
         if isinstance(self._place, KeeperLink):
@@ -179,6 +184,8 @@ class Home:
     def _hear_keeper(self, link: KeeperLink, frame: Frame | None) -> None:
         if frame and frame.kind == frames.SIGNAL:  # to a placeholder there
             self._pass_to_job(frame)
+        elif frame and frame.kind == frames.PING:
+            link.send(frame)
         elif link is not self._place:
             return
         elif frame is None:
@@ -186,13 +193,15 @@ class Home:
                 self._end(link.describe_loss())
         elif frame.kind == frames.ENDED:
             self._ended += frame.value
-            if frame.value:
-                self._release(frame.value)
+            self._release(frame.value)
+        elif frame.kind == frames.CONTINUED:
+            self._runs_again = self._is_stopped
         else:
             if frame.kind == frames.EXITED:
                 self._has_exited = True
                 self._placeholders.withdraw(self.pid)
-            self._is_stopped |= frame.kind == frames.STOPPED
+            if frame.kind == frames.STOPPED:
+                self._is_stopped, self._runs_again = True, False
             self._to_stand_in.put(frame)
 
     def _end(self, reason: str) -> None:
@@ -218,7 +227,7 @@ class Home:
         for frame in connection:
             with self._lock:
                 if frame.kind == frames.SIGNAL and frame.channel == signal.SIGCONT:
-                    self._is_stopped = False
+                    self._is_stopped = self._runs_again = False
                 if frame.kind in _FROM_STAND_IN:
                     self._pass_to_job(frame)
         self._has_ended.set()

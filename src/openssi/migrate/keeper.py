@@ -19,14 +19,16 @@ from openssi.core.errors import Error
 from openssi.migrate import RUNTIME, admission, criu, frames, pid_namespace, requests, signals
 from openssi.migrate.departure import CGROUPS, Departure, Task, list_local_directories, list_members
 from openssi.migrate.frames import Connection, Frame
-from openssi.migrate.holdings import Stream, examine_holdings
+from openssi.migrate.holdings import Stream
 from openssi.migrate.placeholders import Placeholders
-from openssi.migrate.processes import Process, list_tree
-from openssi.migrate.streams import Streams
+from openssi.migrate.processes import Process
+from openssi.migrate.streams import Streams, Terminal
+from openssi.migrate.verdict import judge_job
 
 _TICK_S = 0.5
 _SOON_S = 0.02  # while input waits for the job to read
-_PING_S = 30  # a connection to a node that has lost power ends only when something is sent
+# In ticks, which do not pass while the root is away. The job must end before home, after two minutes, reports it as lost.
+_PING, _SILENCE = 20, 200
 _AHEAD_BYTES = 32 * 2**20  # a job with more memory has it sent before the pause
 _READS = ("0", "19")  # system calls: read and readv
 _POLLS = ("7", "23", "232", "270", "271", "281")  # poll, select, epoll_wait and their variants
@@ -43,6 +45,7 @@ class Keeper:
         self._requests: queue.SimpleQueue[Frame] = queue.SimpleQueue()
         self._streams: Streams | None = None
         self._is_running = self._is_paused = self._has_exited = self._has_left = self._is_stopped_by_home = False
+        self._silence = 0  # ticks since the last frame
         self._numbers: set[int] = set()  # those of the job that a node may hold
 
     def prepare(self, version: int, home: int, pid: int, needs: Mapping[str, Any], private: bool, waits: bool) -> Any:
@@ -76,14 +79,15 @@ class Keeper:
         self._group.mkdir()
         terminal = streams.terminal.slave if streams.terminal else None
         criu.restore_job(self._pid, self._images, self._group, streams.ends, terminal)
-        # CRIU opens them as root and by name, and the user can give a name to another file.
-        found, expected = (
-            examine_holdings(list_tree(self._pid), self._local, streams.streams).files,
-            checkpoint["files"],
-        )
+        # CRIU opens files as root and by name, and the user can give a name to another file. He may even own the control group of
+        # the original, and so change it between dump and verdict: only the copy is surely what the checkpoint holds.
+        verdict = judge_job(self._pid, self._uid, self._local, streams.streams, is_copy=True)
+        found, expected = verdict.holdings.files, checkpoint["files"]
         for key in sorted({*found, *expected}):
             if found.get(key) != expected.get(key):
                 raise Error(f"{(expected.get(key) or found[key])[0]} is not the same file on node {self._node}")
+        if verdict.reasons:
+            raise Error(f"on node {self._node}, {verdict.reasons[0]}")
         self._numbers = set(needs.numbers)
         streams.hand_over(
             os.getpgid(checkpoint["foreground"] if checkpoint["foreground"] in self._numbers else self._pid)
@@ -144,15 +148,15 @@ class Keeper:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTOU])
         signal.set_wakeup_fd(self._wake[1], warn_on_full_buffer=False)
         threading.Thread(target=self._answer_all, daemon=True).start()
-        tick = ping = 0.0
+        tick = 0.0
         while self._take_turn():
             if (now := time.monotonic()) >= tick:
                 tick = now + _TICK_S
-                if not self._look_at_job():
+                self._silence += 1
+                if self._silence > _SILENCE or not self._look_at_job():
                     return
-            if now >= ping:
-                ping = now + _PING_S
-                self._home.send(frames.pack_json(frames.ENDED, []))
+                if self._silence % _PING == 0:
+                    self._home.send(Frame(frames.PING))
 
     def _take_turn(self) -> bool:
         """Wait for something to do, and do it; return False when home has gone."""
@@ -175,6 +179,7 @@ class Keeper:
         if self._home.source in ready:
             if not (frame := self._home.receive()):
                 return False
+            self._silence = 0
             self._obey(frame)
         return True
 
@@ -218,11 +223,13 @@ class Keeper:
                 signals.signal_as(self._uid, pid if scope == frames.PROCESS else -os.getpgid(pid), number)
 
     def _report_job(self, streams: Streams) -> None:
-        """Tell the stand-in, after the last output, if the job's first process has stopped or ended."""
-        if self._has_exited or not (change := os.waitpid(self._pid, os.WNOHANG | os.WUNTRACED))[0]:
+        """Tell the stand-in, after the last output, if the job's first process has stopped, continued or ended."""
+        if self._has_exited or not (change := os.waitpid(self._pid, os.WNOHANG | os.WUNTRACED | os.WCONTINUED))[0]:
             return
         streams.drain()
-        if not os.WIFSTOPPED(status := change[1]):
+        if os.WIFCONTINUED(status := change[1]):
+            self._home.send(Frame(frames.CONTINUED))
+        elif not os.WIFSTOPPED(status):
             self._has_exited = True
             self._home.send(Frame(frames.EXITED, not list_members(self._group), frames.COUNT.pack(status)))
         elif not self._is_stopped_by_home:
@@ -240,7 +247,7 @@ class Keeper:
             # What is typed at a job that does not read is meant for the shell, or for a pager.
             if feed and not feed.is_wanted:
                 terminal = feed.terminal
-                if not terminal or any(_awaits(pid, terminal.name) for pid in list_members(self._group)):
+                if not terminal or any(_awaits(pid, terminal) for pid in list_members(self._group)):
                     feed.want()
             if self._has_exited and not list_members(self._group):
                 self._streams.drain()
@@ -248,14 +255,14 @@ class Keeper:
         return True
 
 
-def _awaits(pid: int, terminal: str) -> bool:
+def _awaits(pid: int, terminal: Terminal) -> bool:
     """Return True if a thread of the process ``pid`` may be waiting for input from ``terminal``."""
     process = Process(pid)
     with suppress(OSError):
         for thread in process.threads:
             call, fd, *_ = f"{process.read(f'task/{thread}/syscall')} -".split()
-            if call in _POLLS or (
-                call in _READS and str((process.path / f"fd/{int(fd, 16)}").readlink()) in (terminal, "/dev/tty")
-            ):
+            if call in _POLLS and terminal.is_standard_input:
+                return True
+            if call in _READS and str((process.path / f"fd/{int(fd, 16)}").readlink()) in (terminal.name, "/dev/tty"):
                 return True
     return False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -22,7 +23,7 @@ class Original:
         self.node = node
         self._workplace, self._pid = workplace, pid
         self._origin = CGROUPS / Process(pid).cgroup[1:]
-        self._group = self._origin / f"openssi-held-{pid}"
+        self._group = self._origin / f"openssi-held-{secrets.token_hex(4)}"
         self._departure = Departure(workplace, node, pid, uid, self._group)
 
     def ask(self, method: str, **arguments: Any) -> Any:
@@ -37,7 +38,7 @@ class Original:
     def become_stand_in(self, socket: Path) -> None:
         """Make the frozen process the stand-in, which connects to ``socket``, and kill its descendants; after an Error it is as before."""
         process = Process(self._pid)
-        words = [PROGRAMS / "stand-in", process.title[:4000], f"NAME={process.name}", f"HOME={socket}"]
+        words = [f"{PROGRAMS}/stand-in", process.title[:4000], f"NAME={process.name}", f"HOME={socket}"]
         argv = self._workplace.sheltered(PROGRAMS / "become", str(self._pid), self._origin / "cgroup.procs", *words)
         status, _, complaint = run.run_status(argv)
         if status:

@@ -31,7 +31,8 @@ Send = Callable[[Frame], None]
 class Terminal:
     """A pseudo-terminal of the user ``uid`` that becomes the controlling terminal of our session."""
 
-    def __init__(self, uid: int) -> None:
+    def __init__(self, uid: int, *, is_standard_input: bool) -> None:
+        self.is_standard_input = is_standard_input
         self.master, self.slave = os.openpty()
         os.fchown(self.slave, uid, -1)
         fcntl.ioctl(self.slave, termios.TIOCSCTTY, 0)
@@ -168,14 +169,15 @@ class Streams:
         self.outputs: dict[int, int] = {}  # ours, by channel
         self._unanswered = {int(channel): size for channel, size in state.get("unanswered", {}).items()}
         self._screen = frames.NO_CHANNEL  # the channel of the terminal
+        self._has_piped_input = any(stream.kind == holdings.INPUT for stream in streams)
         self.streams = [self._open(stream, uid, state) for stream in streams]
         self._state = state
 
     def _open(self, stream: Stream, uid: int, state: Mapping[str, Any]) -> Stream:
         if stream.kind == holdings.TERMINAL:
-            self.terminal, self._screen = Terminal(uid), stream.channel
+            self.terminal, self._screen = Terminal(uid, is_standard_input=0 in stream.numbers), stream.channel
             self.outputs[stream.channel] = self.terminal.master
-            if 0 in stream.numbers:
+            if not self._has_piped_input:  # a script may have put it aside for a while
                 self.input = Input(self.terminal.master, self.terminal, self._send, state.get("input", {}))
             return replace(stream, name=self.terminal.name)
         source, sink = os.pipe()
@@ -237,8 +239,10 @@ class Streams:
             self.input.add(frame.data)
         elif frame.kind == frames.ACKNOWLEDGED and len(frame.data) == COUNT.size:
             self._unanswered[frame.channel] = self._unanswered.get(frame.channel, 0) - COUNT.unpack(frame.data)[0]
-        elif frame.kind == frames.CLOSED and frame.channel in self.outputs and frame.channel != self._screen:
+        elif frame.kind == frames.CLOSED and frame.channel in self.outputs:
             os.close(self.outputs.pop(frame.channel))
+            if frame.channel == self._screen:
+                self._hang_up()
         elif frame.kind == frames.MODES and self.terminal:
             with suppress(OSError):
                 self.terminal.set_modes(frame.data)
@@ -258,6 +262,13 @@ class Streams:
             size = fcntl.ioctl(self.terminal.master, termios.TIOCGWINSZ, bytes(8))
             return {**state, "modes": self.terminal.modes.hex(), "size": size.hex()}
         return state
+
+    def _hang_up(self) -> None:
+        """Forget the terminal, whose master is closed: the job reads the end and writes in vain, as it would at home."""
+        assert self.terminal
+        os.close(self.terminal.slave)
+        self.input = self.input if self._has_piped_input else None
+        self.terminal, self.streams = None, [stream for stream in self.streams if stream.kind != holdings.TERMINAL]
 
     def _want_keys(self) -> None:
         if self.input and self.input.terminal:

@@ -41,10 +41,13 @@ def is_of_login(process: Process) -> bool:
     return bool(_OF_LOGINS.match(process.cgroup))
 
 
-def judge_job(pid: int, uid: int, local: Collection[str], streams: list[Stream] | None = None) -> Verdict:
+def judge_job(
+    pid: int, uid: int, local: Collection[str], streams: list[Stream] | None = None, *, is_copy: bool = False
+) -> Verdict:
     """Return the verdict on the process ``pid`` with its descendants, which must all belong to ``uid``; OSError if it has ended.
 
     ``local`` are the directories that each node has for itself; ``streams`` those of a job that has a keeper.
+    ``is_copy`` for one that was just restored, and has not run here.
     """
     tree, reasons, tasks = [], [], 0
     for process in list_tree(pid):
@@ -63,7 +66,7 @@ def judge_job(pid: int, uid: int, local: Collection[str], streams: list[Stream] 
     if tasks > MOST_TASKS:
         return Verdict(tree, Holdings(), [f"{tree[0].label} has more than {MOST_TASKS} processes and threads"])
     holdings = examine_holdings(tree, local, streams)
-    whole = [*(_judge_origin(tree) if streams is None else ()), *_judge_ipc(uid)]
+    whole = [*(_judge_origin(tree) if streams is None else ()), *(() if is_copy else _judge_ipc(uid))]
     return Verdict(tree, holdings, [*(f"{tree[0].label} {reason}" for reason in whole), *reasons, *holdings.reasons])
 
 
@@ -83,8 +86,6 @@ def _judge_process(process: Process, first: Process) -> Iterator[str]:
         return
     if process.state == "T":
         yield "is stopped: continue it first"
-    if Path(f"/run/ssi/away/{process.pid}").exists():
-        yield "has moved already, and must keep its parent here"
     if process.has_variable(PINNED):
         yield "is pinned by onnode -p"
     if process.cgroup != first.cgroup:
@@ -122,6 +123,8 @@ def _judge_thread(process: Process, thread: int) -> Iterator[str]:
 def _judge_origin(tree: Sequence[Process]) -> Iterator[str]:
     """Yield the reasons for which the first process cannot become a stand-in."""
     first = tree[0]
+    for moved in (process for process in tree if Path(f"/run/ssi/away/{process.pid}").exists()):
+        yield f"is an ancestor of {moved.label}, which has moved already"
     if not is_of_login(first):
         yield "belongs to a service, not to a login"
     if first.field("tty_nr") and first.field("session") == first.pid:

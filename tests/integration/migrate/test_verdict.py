@@ -128,6 +128,16 @@ def test_a_stopped_child_keeps_its_whole_tree_here(start):
     assert judge(parent).reasons == [f"{Process(child).label} is stopped: continue it first"]
 
 
+def test_a_file_that_is_open_for_writing_is_not_the_same_as_one_that_is_open_for_reading(start):
+    pids = [start(f"exec HOLDER {thing} file") for thing in ("read", "append")]
+    reading, writing = (judge(pid).holdings.files[f"{pid} fd 3"] for pid in pids)
+    assert reading[:2] == writing[:2] and reading != writing
+
+
+def test_a_memfd_counts_as_memory_though_it_is_not_mapped(start):
+    assert admission.measure_needs(judge(start("exec HOLDER memfd"))).memory > 40 * 2**20
+
+
 def test_children_that_come_and_go_are_no_reason(start):
     pid = start("exec 2>log; sh -c 'echo $$; while :; do /bin/true | /bin/true; done'; :")
     assert {reason for _ in range(100) for reason in judge(pid).reasons} == set()

@@ -80,6 +80,7 @@ THINGS = {
     "unix": lambda: kept.append(socket.socketpair()),
     "pipe": os.pipe,
     "memory": lambda: kept.append(mmap.mmap(-1, 4096)),
+    "memfd": lambda: os.posix_fallocate(os.memfd_create("m"), 0, 40 * 2**20),
     "eventfd": lambda: os.eventfd(0),
     "sysv-memory": attach_memory,
     "semaphore": take_semaphore,

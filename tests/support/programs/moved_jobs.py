@@ -71,6 +71,12 @@ class Shell:
                 self.screen += data.decode(errors="replace")
                 self.changed.notify()
 
+    def close(self):
+        """Hang up: the listener has the terminal open until it wakes."""
+        terminal, self.terminal = self.terminal, os.open("/dev/null", os.O_RDONLY)
+        os.write(terminal, b" ")
+        os.close(terminal)
+
     def resize(self, columns):
         fcntl.ioctl(self.terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
 
@@ -207,6 +213,32 @@ def signals(shell, route):
     assert as_alice("migrate", "--why", pid).stdout == f"{pid} runs on node {node} and can move\n"
     (WORK / "hurry").touch()
     shell.see("ahead=42\r\nREADY>")
+
+
+def hang_up(shell, route):
+    """A script that has put its terminal aside gets its keys later; when the terminal is closed, it reads the end."""
+    loop = "while read -r _; do until [ -e hurry ]; do sleep 1; done; done <ask"
+    (WORK / "ask").write_text(f'trap "" HUP; echo pid=$$; {loop}; read -r a; echo "<$a>"; read -r b; echo $? >status\n')
+    pid = shell.start("bash ask")
+    move(route[0], pid)
+    (WORK / "hurry").touch()
+    shell.type("yes\n")
+    shell.see("<yes>")
+    shell.close()
+    until(lambda: (WORK / "status").exists() and (WORK / "status").read_text() == "1\n", "it reads the end")
+
+
+def leaving_again(shell, route):
+    """After it has come home; and it is stopped and continued where it runs, without its stand-in."""
+    pid = shell.start("sh -c 'echo pid=$$; exec sleep 9999' &")
+    move(route[0], pid)
+    as_alice("/usr/bin/kill", "-STOP", pid, node=route[0])
+    until(lambda: state_on(1, pid) == "T", "the stand-in stops")
+    as_alice("/usr/bin/kill", "-CONT", pid, node=route[0])
+    until(lambda: state_on(1, pid) == "S", "the stand-in goes on")
+    for node in ("1", route[0]):
+        move(node, pid)
+    shell.type(f"kill {pid}\n")
 
 
 def log_of_a_script(shell, route):
