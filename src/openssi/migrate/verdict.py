@@ -49,7 +49,8 @@ def judge_job(
     ``local`` are the directories that each node has for itself; ``streams`` those of a job that has a keeper.
     ``is_copy`` for one that was just restored, and has not run here.
     """
-    tree, reasons, tasks = [], [], 0
+    tree: list[Process] = []
+    reasons, tasks = [], 0
     for process in list_tree(pid):
         with suppress(FileNotFoundError, ProcessLookupError):
             # What is not the user's own is not looked into for him.
