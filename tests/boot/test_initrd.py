@@ -356,6 +356,8 @@ def test_a_node_on_a_bond_goes_on_writing_while_each_cable_is_pulled(
     node.wait(rf"interconnect up: bond0{vlan} {MAC} 10\.10\.8\.2/24", TIMEOUT, fail=FAILS)
     node.wait("LEFT BEHIND", TIMEOUT, fail="panic")
     assert node.output("cat /sys/class/net/bond0/bonding/slaves").split() == ["eth1", "eth2"]
+    # Raw frames, as of DHCP and of the checks of ssi-status.
+    assert node.command(f"arping -f -w 60 -I bond0{vlan} {_SWITCH}")[0] == 0
     if vlan:
         assert node.output("cat /sys/class/net/eth[12]/mtu /sys/class/net/bond0*/mtu").split() == 4 * ["1400"]
         assert node.output("cat /sys/class/net/bond0/bonding/miimon").split() == ["50"]

@@ -106,9 +106,10 @@ def test_the_first_node_serves_on_a_bond(name: str, tmp_path: Path, monkeypatch:
     """Ports, bond and VLAN have one MAC address."""
     own = [{"family": "inet", "local": "10.0.0.1", "prefixlen": 24, "scope": "global"}]
     links = [
-        {"ifname": link, "link_type": "ether", "address": "52:54:00:00:00:01", "addr_info": own * (link == name)}
+        {"ifname": link, "link_type": "ether", "address": "52:54:00:00:00:01", "addr_info": []}
         for link in ("eth1", "eth2", "bond0", "bond0.7")
     ]
+    next(link for link in links if link["ifname"] == name)["addr_info"] = own
     with monkeypatch.context() as patch:
         patch.setattr(run, "output", lambda *_, **__: json.dumps(links).encode())
         cards = interfaces.list_interfaces()
@@ -119,7 +120,6 @@ def test_the_first_node_serves_on_a_bond(name: str, tmp_path: Path, monkeypatch:
     assert f"interface={name}" in (root / dhcp.CONFIGURATION).read_text().splitlines()
     cluster = configuration.load_cluster(root)
     own.append({"family": "inet", "local": cluster.service_address, "prefixlen": 32, "scope": "global"})
-    next(link for link in links if link["ifname"] == name)["addr_info"] = own
     monkeypatch.setattr(run, "output", lambda *_, **__: json.dumps(links).encode())
     assert list(health.address_problems(cluster, service_address.list_addresses(cluster))) == []
 
