@@ -102,7 +102,7 @@ def test_plain_files_need_no_python_and_plain_lines_survive_without_it(tree: Pat
     (tree / "usr/lib/openssi/plain-table").write_text(f"#!/bin/sh\ntouch {tree}/called\nexit 1\n")
     write_fstab(tree, "nas:/ /data nfs x-ssi.node=2:3")
     (tree / services.SHIPPED).write_text((NODE / services.SHIPPED).read_text())
-    (tree / services.OWN).write_text("# für alle\nredis 2:3 # the cache\n")
+    (tree / services.OWN).write_text("# für alle\nredis 2:3 # the cache\n")  # codespell:ignore
     assert mounting_nodes(tree) == [2, 3] and "redis.service 2:3\n" in boot_rules(tree)
     assert not (tree / "called").exists()
     write_fstab(tree, "nas:/ /data nfs x-ssi.node=2-3")
@@ -112,7 +112,7 @@ def test_plain_files_need_no_python_and_plain_lines_survive_without_it(tree: Pat
 
 def test_a_faulty_rule_is_reported_and_costs_a_booting_node_no_other(tree: Path) -> None:
     (tree / services.SHIPPED).write_text("ssh every\n")
-    (tree / services.OWN).write_text("ssh evry\nredis pluto\ncron 2\n")
+    (tree / services.OWN).write_text("ssh evry\nredis pluto\ncron 2\n")  # codespell:ignore
     assert boot_rules(tree) == "ssh.service every\nredis.service none\ncron.service 2\n"
     assert "/etc/openssi/services: line 1: scope 'evry'" in problems(tree)
 
