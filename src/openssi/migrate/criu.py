@@ -16,6 +16,7 @@ from openssi.core.errors import Error
 from openssi.migrate import PROGRAMS, RUNTIME
 
 _OPTIONS = ("--no-default-config", "--log-file", "log", "--shell-job", "--manage-cgroups=ignore")
+_NO_SESSION = bytes([6 << 3, 0, 7 << 3, 0])  # sid and pgrp of tty_info_entry
 _AHEAD, _LAST = "ahead", "last"  # the checkpoint of the memory while the job runs on, and that of the frozen job
 
 
@@ -110,14 +111,39 @@ def dump_ahead(workplace: Workplace, pid: int, images: Path) -> Path:
     return directory
 
 
-def dump_job(workplace: Workplace, pid: int, images: Path, group: Path) -> Path:
-    """Write a checkpoint of the job ``pid`` and return its directory. The job is left frozen in the control group ``group``."""
+def name_console(terminal: Path) -> str:
+    """Return CRIU's name for a ``terminal`` that is no pseudo-terminal: it knows no serial port, but takes one as external."""
+    facts = terminal.stat()
+    return f"tty[{facts.st_rdev:x}:{facts.st_dev:x}]"
+
+
+def dump_job(workplace: Workplace, pid: int, images: Path, group: Path, console: str = "") -> Path:
+    """Write a checkpoint of the job ``pid`` and return its directory. The job is left frozen in the control group ``group``.
+
+    Its ``console`` must be among the ends of restore_job().
+    """
     (directory := images / _LAST).mkdir()
     argv = workplace.sheltered("criu", "dump", "--tree", str(pid), "--leave-running")
     if (images / _AHEAD).exists():
         argv += ["--track-mem", "--prev-images-dir", f"../{_AHEAD}"]
-    _run_criu(argv, directory, hold=(pid, group))
+    _run_criu([*argv, *(("--external", console) if console else ())], directory, hold=(pid, group))
+    if console:
+        _forget_session(directory / "tty-info.img")
     return directory
+
+
+def _forget_session(image: Path) -> None:
+    """Take session and foreground group from the terminals in ``image``: for an external one, CRIU would look for them in the job.
+
+    After two magic numbers each entry is a length and a message of protobuf, in which the last value of a field counts.
+    """
+    data = image.read_bytes()
+    edited, rest = data[:8], data[8:]
+    while rest:
+        end = 4 + int.from_bytes(rest[:4], "little")
+        entry, rest = rest[4:end] + _NO_SESSION, rest[end:]
+        edited += len(entry).to_bytes(4, "little") + entry
+    image.write_bytes(edited)
 
 
 def restore_job(pid: int, images: Path, group: Path, ends: Mapping[str, int], terminal: int | None) -> None:

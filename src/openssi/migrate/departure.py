@@ -13,7 +13,7 @@ from openssi.cluster.config import configuration
 from openssi.cluster.loadlevel import program_table
 from openssi.core.errors import Error
 from openssi.migrate import admission, criu
-from openssi.migrate.holdings import Stream
+from openssi.migrate.holdings import TERMINAL, Stream
 from openssi.migrate.processes import Process
 from openssi.migrate.verdict import Verdict, judge_job
 
@@ -61,7 +61,7 @@ class Departure:
         self._began = Process(pid).field("starttime")
         self._local: list[str] = []
         self._shipment: criu.Shipment | None = None
-        self._images = Path()
+        self._images, self._console = Path(), ""
 
     def explain(self) -> dict[str, Any]:
         """Return all reasons for which the job cannot move, and its open directories, which tie it to some nodes."""
@@ -75,6 +75,9 @@ class Departure:
         verdict = self._judge()
         verdict.require_movable()
         needs = admission.measure_needs(verdict)
+        for stream in verdict.holdings.streams:
+            if stream.kind == TERMINAL and not stream.name.startswith("/dev/pts/"):
+                self._console = criu.name_console(verdict.tree[0].path / f"fd/{stream.channel}")
         admission.require_memory(needs.memory, 0, self._node)
         return asdict(needs)
 
@@ -95,7 +98,7 @@ class Departure:
         assert self._shipment
         self._require_same_process()
         self._group.mkdir(exist_ok=True)
-        directory = criu.dump_job(self._workplace, self._pid, self._images, self._group)
+        directory = criu.dump_job(self._workplace, self._pid, self._images, self._group, self._console)
         verdict = self._judge()
         verdict.require_movable()
         for link in verdict.holdings.written:  # the other node reads them from the server
@@ -115,6 +118,7 @@ class Departure:
             "streams": [asdict(stream) for stream in verdict.holdings.streams],
             "tasks": [asdict(task) for task in tasks],
             "gid": int(first.status["Gid"].split()[0]),
+            "console": self._console,
             "foreground": first.field("tpgid"),
         }
 

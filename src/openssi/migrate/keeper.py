@@ -78,6 +78,8 @@ class Keeper:
         streams = Streams(wanted, self._uid, self._home.send, checkpoint.get("state", {}))
         self._group.mkdir()
         terminal = streams.terminal.slave if streams.terminal else None
+        if terminal is not None and checkpoint["console"]:
+            streams.ends[checkpoint["console"]] = os.dup(terminal)
         criu.restore_job(self._pid, self._images, self._group, streams.ends, terminal)
         # CRIU opens files as root and by name, and the user can give a name to another file. He may even own the control group of
         # the original, and so change it between dump and verdict: only the copy is surely what the checkpoint holds.
