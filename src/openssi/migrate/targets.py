@@ -14,7 +14,7 @@ from openssi.core.errors import Error
 
 HOME, BEST = "home", "best"
 SAMPLES = 5  # of a node's load that levelling needs
-_PRESSED = 0.3
+_PRESSED = 0.5
 _MIB = 2**20
 
 
@@ -42,7 +42,7 @@ def list_takers(root: Path) -> set[int]:
 
 
 def choose_relief(own: int, samples: Mapping[int, Sequence[Load]], takers: Collection[int], memory: int) -> int | None:
-    """Return the node for a job of ``memory`` bytes, if ``own`` is under CPU pressure and the job would be better off there.
+    """Return the node for a job of ``memory`` bytes, if ``own`` is under CPU pressure and that node is not.
 
     ``samples`` are the latest loads of each node, oldest first. The move must leave the other node no busier than this one, or
     the job could as well move back.
@@ -55,7 +55,7 @@ def choose_relief(own: int, samples: Mapping[int, Sequence[Load]], takers: Colle
     shares = {
         number: (median_high(counts[number]) + 1) / load.cpus
         for number, load in known.items()
-        if number != own and number in takers and load.free_mib * _MIB > 2 * memory
+        if number != own and number in takers and load.free_mib * _MIB > 2 * memory and (load.pressure or 0) < _PRESSED
     }
     best = min(shares, key=lambda number: (shares[number], number), default=None)
     return best if best is not None and shares[best] <= left else None

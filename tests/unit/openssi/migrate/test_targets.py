@@ -21,7 +21,8 @@ def samples(number, running, cpus=1, **figures):
     ("own", "others", "expected"),
     [
         (samples(1, 6), [samples(2, 0)], 2),
-        (samples(1, 6), [samples(2, 2), samples(3, 1)], 3),
+        (samples(1, 6), [samples(2, 1), samples(3, 0)], 3),
+        (samples(1, 9), [samples(2, 2)], None),
         (samples(1, 6, cpus=4), [samples(2, 7, cpus=8)], 2),
         (samples(1, 1), [samples(2, 0, cpus=8)], None),
         (samples(1, 2), [samples(2, 1)], None),
@@ -35,6 +36,7 @@ def samples(number, running, cpus=1, **figures):
     ids=[
         "idle",
         "least busy",
+        "under pressure too",
         "per processor",
         "not waiting",
         "no gain",
