@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 HOLDER_S = 600.0  # what the holder of a lock may take on a busy machine; after that it hangs
 _LEFT_OVER = re.compile(  # a name such as 20-mail.sh is none
-    r"^[.#]|~$|\.(dpkg|ucf)-[a-z]+$|\.(bak|old|orig|rej|sw[op]|tmp|save(\.[0-9]+)?)$"
+    r"^[.#]|~$|\.(dpkg|ucf)-[a-z]+$|\.(bak|orig|rej|sw[op]|save(\.[0-9]+)?)$"
 )
 # .<name>.<eight random digits> and .<name>.<pid>.<time>
 _TEMPORARY = re.compile(r"\.(.+)\.(?:[a-z0-9_]{8}|[0-9]+\.[0-9]+)", re.DOTALL)

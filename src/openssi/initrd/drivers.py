@@ -13,7 +13,6 @@ from openssi.core.text import edited_files
 from openssi.kernel.modules import Modules, normalize_module_name
 
 _PCI_ID = re.compile(r"(?:pci:|\[)?(?:0x)?([0-9A-Fa-f]{4}):(?:0x)?([0-9A-Fa-f]{4})]?")  # lspci -nn has brackets
-_LIST_NAME = re.compile(r"[A-Za-z0-9_-]+(\.conf)?")  # the rule of run-parts(8), and the suffix of modules-load.d(5)
 # Places of modules that may drive a NIC; what DKMS or a vendor has installed may be anything.
 _NIC_DRIVERS = re.compile(r"^(?!kernel/[^/]*/)|drivers/net/(?!bonding/|team/|phy/|mdio/|wireless/|netconsole|dummy)")
 # Names of removed drivers, and the driver that replaced each; the old installation guide mentions eepro100.
@@ -65,7 +64,7 @@ def read_driver_list(path: Path) -> list[DriverRequest]:
     If ``path`` is a symbolic link, the directory beside its target is read first.
     """
     requests = []
-    for name in (path, *(name for name in _list_directories(path) if _LIST_NAME.fullmatch(name.name))):
+    for name in (path, *(name for name in _list_directories(path) if not files.is_left_over(name))):
         try:
             text = edited_files.read_edited_text(name)
         except FileNotFoundError:
@@ -78,15 +77,6 @@ def _list_directories(path: Path) -> list[Path]:
     lists = [path.resolve(), path] if path.is_symlink() else [path]
     directories = [name.with_name(name.name + ".d") for name in lists]
     return [name for more in directories if more.exists() for name in sorted(more.iterdir())]
-
-
-def list_unread_files(path: Path) -> list[str]:
-    """Return a warning for each file in ``<path>.d`` that read_driver_list() leaves out, backups aside."""
-    return [
-        f"{name}: not read: expected a name of letters, digits, - and _, with .conf or no suffix"
-        for name in _list_directories(path)
-        if not _LIST_NAME.fullmatch(name.name) and not files.is_left_over(name)
-    ]
 
 
 def list_network_warnings(chosen: ChosenDrivers, kernel: Modules, where: str) -> list[str]:

@@ -109,7 +109,7 @@ def pack_image(root: Path, kernel: Modules, configuration: Path, settings: Image
         raise Error("strict: " + "; ".join(lacking))
     early = _microcode(root, firmware) if AUTO in settings.microcode else b""
     pieces = [early, *assembly.list_initrd_pieces(inputs, content)]
-    warnings = [*drivers.list_unread_files(listing), *drivers.list_network_warnings(chosen, kernel, str(listing))]
+    warnings = drivers.list_network_warnings(chosen, kernel, str(listing))
     return PackedImage(content, chosen.notes, lacking, pieces, tuple(warnings))
 
 

@@ -43,14 +43,13 @@ def test_a_list_without_a_network_driver_warns(kernel: Modules, text: str, count
     assert len(drivers.list_network_warnings(choose(text, kernel), kernel, "modules")) == count
 
 
-def test_backups_are_not_read_and_other_odd_names_are_reported(tmp_path: Path) -> None:
+def test_every_list_is_read_but_what_editors_and_dpkg_leave(tmp_path: Path) -> None:
     (tmp_path / "modules").write_text("")
     (tmp_path / "modules.d").mkdir()
-    for name in ("local", "local.save", "local.save.1", "local.off", "more.conf"):
+    lists = ["10.nics", "local", "more.conf", "nics.old", "rack2.txt"]
+    for name in (*lists, "local.save", "local.save.1", "local~", "local.dpkg-old"):
         (tmp_path / "modules.d" / name).write_text(name)
-    assert [request.name for request in drivers.read_driver_list(tmp_path / "modules")] == ["local", "more.conf"]
-    (warning,) = drivers.list_unread_files(tmp_path / "modules")
-    assert "local.off: not read" in warning
+    assert [request.name for request in drivers.read_driver_list(tmp_path / "modules")] == lists
 
 
 def test_a_hook_from_windows_is_taken_and_its_backup_is_not(tmp_path: Path) -> None:
