@@ -102,6 +102,8 @@ def parse_machine_table(text: str, where: str, say: Callable[[str], None] = lamb
     header_at = next((at for at in reversed(range(first)) if "mac" in map(_find_kind, rows[at][1])), None)
     titles = [] if header_at is None else rows[header_at][1]
     body = [row for row in rows[first if header_at is None else header_at :] if row[1] != titles]
+    if separator == " " and not _is_aligned(titles, body, separator):
+        titles = _join_titles(titles)
     kinds = _name_columns(titles, body, where, say) if _is_aligned(titles, body, separator) else []
     for line, cells in () if kinds else rows[:first]:
         if _BMC.search(words := " ".join(cells)) and re.search(r"(?i)mac\b|\bip\b", words):
@@ -191,6 +193,15 @@ def _find_kind(title: str) -> str:
     return next(
         (kind for kind, pattern in _TITLES.items() if re.fullmatch(pattern, word) and not _BMC.search(title)), ""
     )
+
+
+def _join_titles(words: list[str]) -> list[str]:
+    """Return the header ``words`` with "MAC Address" and the like as one title, if it has a column that is not read.
+
+    By their form, the VLAN and the port in a switch's table would be number and name.
+    """
+    titles = re.findall(r"(?i)(?:mac|ip|hardware|physical) address(?!\S)|host name(?!\S)|\S+", " ".join(words))
+    return words if all(map(_find_kind, titles)) else titles
 
 
 def _is_aligned(titles: list[str], body: Rows, separator: str) -> bool:

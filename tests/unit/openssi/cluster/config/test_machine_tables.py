@@ -114,3 +114,23 @@ def test_a_clustertab_of_any_release_and_a_sheet_are_the_same_nodes(tmp_path: Pa
     (tmp_path / "table").write_text(f"7 {A}\n")
     with pytest.raises(Error, match="line 1: no address"):
         machine_tables.read_table_nodes(tmp_path / "table")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Vlan  Mac Address  Type  Ports\n----  -----------  ----  -----\n   7  5254.001c.2d07  DYNAMIC  Gi1/0/1\n",
+        "VLAN  MAC Address  Port\n7  5254.001c.2d07  Et1\n",
+        "MAC Address  Port\n525400-1c2d07  7\n",
+    ],
+)
+def test_vlan_and_port_of_a_switch_are_not_number_and_name(text: str) -> None:
+    notes: list[str] = []
+    (machine,) = machine_tables.parse_machine_table(text, "switch", notes.append)
+    assert (machine.mac, machine.number, machine.nodename) == (A, "", "")
+    assert "not read" in notes[0] and "Port" in notes[0]
+
+
+def test_mac_and_address_may_be_two_titles() -> None:
+    (machine,) = machine_tables.parse_machine_table(f"number mac address name\n5 {A} 10.0.0.5\n", "list")
+    assert (machine.number, machine.ip, machine.nodename) == ("5", "10.0.0.5", "")
