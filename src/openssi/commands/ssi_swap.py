@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from openssi.cluster.config import clustertab, configuration, fstab
+from openssi.cluster.config import clustertab, configuration, fstab, plain_tables
+from openssi.cluster.config.stored_sets import StoredSets
 from openssi.cluster.remote import remote_commands
 from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
@@ -45,7 +46,7 @@ def main(argv: Sequence[str]) -> int:
     if options.dry_run:
         uuid = _partition(disk).get("uuid") or "of-the-new-swap-space"
         text = read_text_or_empty(root / "etc/fstab")
-        lines = text_difference("etc/fstab", text, fstab.add_swap_line(text, f"UUID={uuid}", number))
+        lines = text_difference("etc/fstab", text, fstab.add_swap_line(text, f"UUID={uuid}", number, _speller(root)))
         print(*(f"! onnode {number} {step}" for step in steps), *lines, sep="\n")
         return 0
     question = f"Write on {device} of node {number}: {'; '.join(steps)}"
@@ -112,7 +113,7 @@ def _use(root: Path, number: int, device: str) -> int:
     if tags.get("TYPE") != "swap" or not tags.get("UUID"):
         raise Error(f"node {number}: {disk['path']}: not swap space after mkswap")
     name = f"UUID={tags['UUID']}"
-    _edit(root, lambda text: fstab.add_swap_line(text, name, number))
+    _edit(root, lambda text: fstab.add_swap_line(text, name, number, _speller(root)))
     if not any(disk.get("mountpoints") or []):
         _on(number, f"swapon {disk['path']}")
     print(f"node {number} swaps on {disk['path']} ({name}); /etc/fstab enables it at each boot")
@@ -124,14 +125,20 @@ def _off(root: Path, number: int, disk: dict[str, Any], *, dry_run: bool) -> int
     names = {disk["path"], f"UUID={disk.get('uuid')}"}
     if dry_run:
         text = read_text_or_empty(root / "etc/fstab")
-        lines = text_difference("etc/fstab", text, fstab.drop_swap_lines(text, names, number))
+        lines = text_difference("etc/fstab", text, fstab.drop_swap_lines(text, names, number, _speller(root)))
         print(f"! onnode {number} swapoff {disk['path']}", *lines, sep="\n")
         return 0
     if "[SWAP]" in (disk.get("mountpoints") or []):
         _on(number, f"swapoff {disk['path']}")
-    _edit(root, lambda text: fstab.drop_swap_lines(text, names, number))
+    _edit(root, lambda text: fstab.drop_swap_lines(text, names, number, _speller(root)))
     print(f"node {number} swaps no longer on {disk['path']}")
     return 0
+
+
+def _speller(root: Path) -> Callable[[str], str]:
+    """Return the function that gives a line of /etc/fstab numbers in place of names, ranges and groups."""
+    sets = StoredSets(root)
+    return lambda line: plain_tables.spell_line(line, fstab.TABLES["etc/fstab"], sets)[0]
 
 
 def _edit(root: Path, change: Callable[[str], str]) -> None:

@@ -7,7 +7,7 @@ plain_tables turns every other set of nodes into this form.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from openssi.core.errors import Error
@@ -185,9 +185,12 @@ def _mounted_at_boot(text: str, number: int) -> list[FstabEntry]:
     ]
 
 
-def add_swap_line(text: str, device: str, number: int) -> str:
-    """Return ``text`` with ``device`` as swap of node ``number``; Error when another line of that node has the device."""
-    for entry in parse_fstab(text):
+def add_swap_line(text: str, device: str, number: int, spell: Callable[[str], str] = str) -> str:
+    """Return ``text`` with ``device`` as swap of node ``number``; Error when another line of that node has the device.
+
+    ``spell`` returns a line with its set of nodes as numbers between colons.
+    """
+    for entry in parse_fstab("\n".join(map(spell, text.split("\n")))):
         if entry.device == device and (entry.nodes in (None, "*") or str(number) in (entry.nodes or "").split(":")):
             if entry.kind == "swap" and entry.nodes == str(number):
                 return text
@@ -197,14 +200,22 @@ def add_swap_line(text: str, device: str, number: int) -> str:
     return f"{text}{gap}{device}\tnone\tswap\tsw,nofail,{OPTION}{number}\t0\t0\n"
 
 
-def drop_swap_lines(text: str, names: Collection[str], number: int) -> str:
-    """Return ``text`` without node ``number``'s swap lines for any of ``names`` (a device, ``UUID=…``)."""
-    lines = text.splitlines(keepends=True)
-    return "".join(line for line in lines if not _is_swap(_parse_line(line), names, str(number)))
+def drop_swap_lines(text: str, names: Collection[str], number: int, spell: Callable[[str], str] = str) -> str:
+    """Return ``text`` without node ``number`` in the swap lines for any of ``names`` (a device, ``UUID=…``).
+
+    A line for that node alone is removed. ``spell`` is as for add_swap_line().
+    """
+    return "".join(
+        _drop_from_line(plain, str(number), _OPTIONS) if _is_swap(plain := spell(line), names, str(number)) else line
+        for line in text.splitlines(keepends=True)
+    )
 
 
-def _is_swap(entry: FstabEntry | None, names: Collection[str], number: str) -> bool:
-    return entry is not None and entry.kind == "swap" and entry.device in names and entry.nodes == number
+def _is_swap(line: str, names: Collection[str], number: str) -> bool:
+    entry = _parse_line(line)
+    if entry is None or entry.kind != "swap":
+        return False
+    return entry.device in names and number in (entry.nodes or "").split(":")
 
 
 def drop_node_from_table(text: str, number: int, place: int = _OPTIONS) -> str:

@@ -17,7 +17,7 @@ from openssi.cluster.ha import failover_members, failover_settings
 from openssi.cluster.provision.answers import check_hostname
 from openssi.core import files
 from openssi.core.errors import Error
-from openssi.core.network.addresses import find_mac, parse_macs
+from openssi.core.network.addresses import find_mac, parse_ipv4, parse_macs
 from openssi.netboot import dhcp
 
 
@@ -89,6 +89,9 @@ def replace_node_fields(node: Node, **values: object) -> Node:
     """Return ``node`` with those of ``values`` that are not None; Error when one is invalid."""
     new_values = {name: value for name, value in values.items() if value is not None}
     try:
+        for name, parse in (("mac", parse_macs), ("ip", parse_ipv4)):
+            if name in new_values:
+                new_values[name] = parse(str(new_values[name]))
         return dataclasses.replace(node, **new_values)  # type: ignore[arg-type]
     except ValueError as problem:
         raise Error(str(problem)) from None

@@ -1,6 +1,7 @@
 """Files as people type and save them, read by the commands and by the shell scripts of a node."""
 
 import io
+import json
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,8 @@ from openssi.cluster.ha import bmc
 from openssi.cluster.loadlevel import placement, program_table
 from openssi.cluster.membership import node_sets
 from openssi.cluster.provision import nodes
-from openssi.commands import refresh, ssi_addnode, ssi_chnode, ssi_ksync
+from openssi.cluster.remote import remote_commands
+from openssi.commands import refresh, ssi_addnode, ssi_chnode, ssi_ksync, ssi_swap
 from openssi.core import run
 
 EXPORTS = "etc/exports.d/openssi.exports"
@@ -218,3 +220,35 @@ def test_a_sheet_on_standard_input_gives_each_machine_its_own_values_before_any_
         ("node4", 4, "10.0.0.4", "52:54:00:1c:2d:09"),
         ("rigel", 5, "10.0.0.3", "52:54:00:1c:2d:08"),
     ]
+
+
+@pytest.mark.parametrize("typed", ["5254.000a.1b02", "52:54:00:0A:1B:02", "52-54-00-0A-1B-02"])
+def test_a_node_gets_a_new_mac_in_any_spelling(tree: Path, monkeypatch: pytest.MonkeyPatch, typed: str) -> None:
+    assert invoke(monkeypatch, ssi_chnode, "2", "--mac", f"52:54:00:00:00:02,{typed}") == 0
+    assert configuration.load_cluster(tree).node(2).mac == "52:54:00:00:00:02,52:54:00:0a:1b:02"
+
+
+@pytest.mark.parametrize(
+    ("flags", "typed", "left"),
+    [
+        (["--off"], "earth", []),
+        (["--off"], "node[2-3]", ["3"]),
+        (["--off"], "2:3", ["3"]),
+        (["--off"], "mars", ["mars"]),
+        (["--yes"], "earth", ["earth"]),
+    ],
+)
+def test_ssi_swap_knows_its_line_by_any_set(
+    tree: Path, monkeypatch: pytest.MonkeyPatch, flags: list[str], typed: str, left: list[str]
+) -> None:
+    def play_node(number: int, argv: list[str], **_: object) -> remote_commands.NodeResult:
+        partition = {"path": "/dev/sdb1", "type": "part", "fstype": "swap", "uuid": "1-2"}
+        output = json.dumps({"blockdevices": [partition]}) if "lsblk" in argv[-1] else "TYPE=swap\nUUID=1-2\n"
+        return remote_commands.NodeResult(number, 0, output.encode())
+
+    monkeypatch.setattr(remote_commands, "run_on_node", play_node)
+    other = "/dev/sdc1 /data ext4 x-ssi.node=earth 0 0\n"
+    (tree / "etc/fstab").write_text(f"{other}UUID=1-2 none swap sw,x-ssi.node={typed} 0 0\n")
+    assert invoke(monkeypatch, ssi_swap, *flags, "2", "/dev/sdb1") == 0
+    text = (tree / "etc/fstab").read_text()
+    assert text.startswith(other) and [entry.nodes for entry in fstab.parse_fstab(text)[1:]] == left
