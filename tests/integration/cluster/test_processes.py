@@ -237,6 +237,16 @@ def test_pgrep_joins_the_lists_of_the_nodes(cluster: Script) -> None:
     ]  # fmt: skip
 
 
+def test_a_set_that_is_more_than_numbers_is_read_by_the_command_cluster(cluster: Script) -> None:
+    assert cluster("""
+        start 1 40000; start 2 70000; start 3 100000
+        printf '%s\\n' '#!/bin/sh' '[ "$1" = "--nodes=@up!1; x" ] && echo 2 3' >/usr/bin/cluster; chmod +x /usr/bin/cluster
+        try ps --node '@up!1; x' -C job -o pid=
+        try pgrep --node mars job
+        rm /usr/bin/cluster
+    """) == ["2 70000", "3 100000", "status 0 on 2 on 3", "status 2"]
+
+
 def test_pkill_spares_what_carries_its_request(cluster: Script) -> None:
     assert cluster("""
         start 1 40000 needle; start 3 100000 needle; start 2 70000 other 1000
