@@ -131,8 +131,7 @@ class _Examination:
         self.first = tree[0]
         self.local = local
         self.inside = [descriptor for process in tree for descriptor in list_descriptors(process)]
-        numbers = {os.getpid(), *(process.pid for process in tree)}
-        self.others = [process for process in list_processes() if process.pid not in numbers]
+        self.others = _list_others(tree)
         self.outside = [descriptor for process in self.others for descriptor in list_descriptors(process)]
 
     def refuse(self, process: Process, reason: str) -> None:
@@ -182,7 +181,10 @@ class _Examination:
             if descriptor.process is process and "lock" in descriptor.details:
                 self.refuse(process, f"holds a lock on {descriptor.name}")
             elif descriptor.process is process and descriptor.name not in relayed:
+                known = len(self.found.reasons)
                 self.examine_descriptor(descriptor)
+                if self.found.reasons[known:] and descriptor not in list_descriptors(process):
+                    del self.found.reasons[known:]  # it was replaced while we looked, which a frozen job cannot do
         for link, verb in (("cwd", "works in"), ("exe", "runs")):
             self.examine_file(process, process.path / link, f"{process.pid} {link}", verb)
         self.examine_mappings(process)
@@ -268,6 +270,18 @@ class _Examination:
                 if any(mapping[2] == identity for mapping in _read_mappings(other)):
                     return self.refuse(process, f"shares {name} with {other.label}")
         return None
+
+
+def _list_others(tree: Sequence[Process]) -> list[Process]:
+    """Return the processes outside the job, without ours and without what the job has started since ``tree`` was read."""
+    family, others = {process.pid for process in tree}, []
+    for process in list_processes():
+        with suppress(OSError):
+            if process.field("ppid") in family:
+                family.add(process.pid)
+            elif process.pid not in family and process.pid != os.getpid():
+                others.append(process)
+    return others
 
 
 def _read_mappings(process: Process) -> Iterator[tuple[str, str, str, str]]:
