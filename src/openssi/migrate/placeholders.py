@@ -10,6 +10,7 @@ from contextlib import suppress
 from itertools import chain, takewhile
 from pathlib import Path
 
+from openssi.cluster.processes import pid_ranges
 from openssi.core import files, run
 from openssi.migrate import PROGRAMS, frames
 from openssi.migrate.criu import Workplace
@@ -17,7 +18,7 @@ from openssi.migrate.departure import Task
 from openssi.migrate.frames import Frame
 from openssi.migrate.processes import Process, list_children
 
-AWAY = Path("/run/ssi/away")  # PID is a link to a line "NODE HOME JOB", which ends with our unit
+AWAY = Path("/", pid_ranges.AWAY)  # PID is a link to a line "NODE HOME JOB", which ends with our unit
 
 
 class Placeholders:

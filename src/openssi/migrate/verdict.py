@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from openssi.cluster.loadlevel import stay_tokens
+from openssi.cluster.processes import pid_ranges
 from openssi.core.errors import Error
 from openssi.migrate.holdings import Holdings, Stream, examine_holdings
 from openssi.migrate.processes import PINNED, Process, list_tree, parse_fields
@@ -124,7 +125,7 @@ def _judge_thread(process: Process, thread: int) -> Iterator[str]:
 def _judge_origin(tree: Sequence[Process]) -> Iterator[str]:
     """Yield the reasons for which the first process cannot become a stand-in."""
     first = tree[0]
-    for moved in (process for process in tree if Path(f"/run/ssi/away/{process.pid}").exists()):
+    for moved in (process for process in tree if Path("/", pid_ranges.AWAY, str(process.pid)).exists()):
         yield f"is an ancestor of {moved.label}, which has moved already"
     if not is_of_login(first):
         yield "belongs to a service, not to a login"

@@ -19,10 +19,7 @@ _KEPT = 50
 
 @dataclass(frozen=True)
 class Move:
-    """The job ``pid`` of the node ``home`` went from ``source`` to ``target``. ``when`` is Unix time, ``memory`` in bytes.
-
-    ``serial`` counts the moves of that home's jobs.
-    """
+    """The job ``pid`` of the node ``home`` went from ``source`` to ``target``. ``when`` is Unix time, ``memory`` in bytes."""
 
     when: float
     pid: int
@@ -34,7 +31,6 @@ class Move:
     why: str
     memory: int = 0
     pause_s: float = 0.0
-    serial: int = 0
 
     @property
     def line(self) -> str:
@@ -53,9 +49,7 @@ def record_move(root: Path, move: Move) -> None:
     path = root / _DIRECTORY / f"{move.home}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     with files.lock_file(root / _LOCK):
-        earlier = _read_file(path)
-        newest = {**move.as_json(), "serial": earlier[-1].serial + 1 if earlier else 1}
-        files.write_file(path, json.dumps([*map(asdict, earlier), newest][-_KEPT:]) + "\n")
+        files.write_file(path, json.dumps([one.as_json() for one in (*_read_file(path), move)][-_KEPT:]) + "\n")
 
 
 def read_moves(root: Path) -> list[Move]:
