@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.tools import ROOT
+from support.tools import ROOT, needs
 from support.waiting import PATIENCE_S
 
 import openssi
@@ -474,3 +474,25 @@ def test_no_variable_of_the_caller_is_changed(onnode: Run, node: str) -> None:
     script = "import os; print(*sorted(name for name, value in os.environ.items() if value == 'of the caller'))"
     result = onnode(node, sys.executable, "-c", script, env=dict.fromkeys(variables, "of the caller"))
     assert result.stdout.decode().split() == sorted(variables)
+
+
+def test_a_display_of_this_node_is_forwarded_by_a_connection_of_its_own(
+    onnode: Run, tree: Path, tmp_path: Path
+) -> None:
+    needs("xauth")
+    (tree / "tmp/.X11-unix").mkdir(parents=True)
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(str(tree / "tmp/.X11-unix/X7"))
+
+    def call(**variables: str) -> tuple[str, bytes]:
+        (tmp_path / "calls").unlink(missing_ok=True)
+        shown = onnode("2", "sh", "-c", "echo $DISPLAY$OPENSSI_NO_X11", env=variables).stdout.strip()
+        options = re.match(r"-T (-Y )?-F .*connections/(\S+)", (tmp_path / "calls").read_text())
+        assert options
+        return f"{options[1] or ''}{options[2].rpartition('onnode')[2]}", shown
+
+    assert call(DISPLAY=":7.0") == ("-Y -X7-%h", b"")  # sshd sets its own
+    assert call(DISPLAY="localhost:10.0", SSH_CLIENT="192.0.2.1 50123 22") == ("-Y -ssh50123-%h", b"")
+    assert call(DISPLAY=":0") == ("-%h", b":0")
+    assert call(DISPLAY="desk:0") == ("-%h", b"desk:0")
+    assert call(DISPLAY=":7", OPENSSI_NO_X11="1") == ("-%h", b":7")

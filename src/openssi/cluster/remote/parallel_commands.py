@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
@@ -85,4 +86,4 @@ def onnode_line(argv: Sequence[str], timeout: float | None = None) -> str:
     # The quotes part each % from the word after it: ClusterShell looks for %hosts before it reads %% as one.
     words = " ".join(shlex.quote(word).replace("%", "%%''") for word in argv)
     limit = "" if timeout is None else f"timeout --kill-after={_KILL_S} {timeout:g} "
-    return f"exec {limit}{remote_commands.ONNODE} %h {words}"
+    return f"{'OPENSSI_NO_X11=1 ' if 'DISPLAY' in os.environ else ''}exec {limit}{remote_commands.ONNODE} %h {words}"
