@@ -12,7 +12,7 @@ from pathlib import Path
 from openssi.core.errors import Error, file_error
 
 Main = Callable[[Sequence[str]], int]
-_START_PROGRAMS = ("fast", "onall", "migrate", "keep-job", "serve-home")
+_START_PROGRAMS = ("fast", "onall", "migrate", "keep-job", "serve-home", "hold-desktop")
 _NO_CLUSTER = "is it installed, and is this a cluster? ssi-create makes one"
 
 

@@ -43,12 +43,13 @@ _SMALL = (
     "busybox-static", "dnsmasq-base", "dnsmasq-utils", "iproute2", "man-db", "nftables", "procps", "python3",
     "python3-tomlkit", "python3-zstandard", "serf", "shunit2",
 )  # fmt: skip
-_UNWANTED = ("openssi-doc", "openssi-etherboot", "openssi-witness")
+_UNWANTED = ("openssi-desktop", "openssi-doc", "openssi-etherboot", "openssi-witness")
 
 
 def machine_base(root: Path, cache: Path) -> Path:
-    """Return the tarball of a Debian that has all that our packages need."""
-    return make_chroot_base(cache, "trixie", [*list_debian_depends(root, read_depends(root)), *_INSTALLED])
+    """Return the tarball of a Debian that has all that our packages need, but for desktops."""
+    packages = read_depends(root).keys() - {"openssi-desktop"}
+    return make_chroot_base(cache, "trixie", [*list_debian_depends(root, packages), *_INSTALLED])
 
 
 def small_base(cache: Path) -> Path:
