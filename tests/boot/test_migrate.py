@@ -25,7 +25,7 @@ def expect_to_pass(walk, route, case):
 
 
 def test_a_job_at_a_terminal_goes_to_another_node_and_comes_home(walk):
-    install_migrate(walk)
+    walk.resume(install_migrate)
     numbers = re.findall(r"^(\d): (\d+)$", walk.ok("onall sh -c 'echo $$'"), re.MULTILINE)
     assert {node: str(int(pid) // 32768) for node, pid in numbers} == {"1": "1", "2": "2"}
     assert re.findall(r"^ *(\d) systemd$", walk.ok("ps --node 'node[1-2]!beta' -o comm= -p 1"), re.MULTILINE) == ["1"]

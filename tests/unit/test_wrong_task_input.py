@@ -96,6 +96,7 @@ def error_of(words: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int,
         ("lab --nodes 10", "--nodes 10: expected 1 to 9"),
         ("lab --boot disk", "--boot disk: expected one of pxe, uefi, etherboot, mixed"),
         ("lab --record {top}/no/file.md", "--record {top}/no/file.md: no such directory"),
+        ("demo --picture a.png", "--picture a.png: expected a name that ends in .svg"),
         ("lab-console 7", "node 7: no such machine (inv lab starts a trial cluster)"),
         ("lab-power", "expected the number of a machine (inv lab starts a trial cluster)"),
         (

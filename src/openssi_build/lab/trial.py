@@ -80,7 +80,7 @@ def start_trial(
     ways = choose_boot_ways(nodes, boot)
     if record and not record.absolute().parent.is_dir():
         raise Error(f"--record {record}: no such directory", hint="make it first")
-    directory = _clear_directory(project.root, nodes)
+    directory = clear_directory(project.root, nodes)
     console = make_console()
     display = StepDisplay(console, directory)
     with run.interrupted_by_signals():
@@ -95,7 +95,7 @@ def start_trial(
             console.print(*disk_contents.compare_disks(installed, disk), sep="\n", soft_wrap=True)
         with Lab(directory, repo, lasting=True, platform=project.platform) as lab:
             walk = Walk(lab, guide.read_guide(project.sources, repo, lab.url, CARD, NETWORK))
-            recipe = _plan_recipe(project, walk, installed or disk, ways, display, has_mirror=by_installer)
+            recipe = plan_recipe(project, walk, installed or disk, ways, display, has_mirror=by_installer)
             saved = SavedClusters(project.cache, lab, project.say, display.wait)
             saved.start(recipe, fresh=fresh or record is not None, upgrade=True)
             members = walk.until("cluster -v", rf"(?:^\d+: UP [\s\S]*){{{nodes}}}", BOOT_S).rstrip()
@@ -107,7 +107,7 @@ def start_trial(
     console.print(f"\n# cluster -v\n{members}\n\n{_HOW_TO_GO_ON.format(config=config)}", soft_wrap=True)
 
 
-def _clear_directory(root: Path, nodes: int) -> Path:
+def clear_directory(root: Path, nodes: int) -> Path:
     """Return the directory for a cluster of ``nodes``, emptied; raises Error if one runs there, or memory is short."""
     directory = watch.trial_directory(root)
     if processes.list_running_machines(directory):
@@ -120,7 +120,7 @@ def _clear_directory(root: Path, nodes: int) -> Path:
     return directory
 
 
-def _plan_recipe(
+def plan_recipe(
     project: Project, walk: Walk, disk: Path, ways: Sequence[str], display: StepDisplay, *, has_mirror: bool
 ) -> ClusterRecipe:
     """Return how ``walk`` installs a cluster on ``disk``, whose apt gets this machine's mirror unless it ``has_mirror``."""

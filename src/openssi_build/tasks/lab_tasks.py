@@ -35,6 +35,22 @@ def lab(
     trial.start_trial(project, nodes=nodes, boot=boot, record=record, by_installer=installer, fresh=fresh)
 
 
+@task(
+    help={
+        "unattended": "wait for no key; implied without a terminal",
+        "picture": "print the demo's lines only, and write one of its screens to this SVG file",
+    }
+)
+def demo(project: Project, unattended: bool = False, picture: Path | None = None) -> None:
+    """See it: the demo in virtual machines (15 minutes once).
+
+    ssi-demo runs beside ssi-top on a copy of a saved trial cluster, which ends with it.
+    """
+    from openssi_build.lab.demo import run_demo
+
+    sys.exit(run_demo(project, unattended=unattended, picture=picture))
+
+
 @task(help={"json": "as JSON"})
 def lab_status(project: Project, json: bool = False) -> None:
     """Show the machines of the trial cluster."""

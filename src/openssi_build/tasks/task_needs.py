@@ -27,7 +27,7 @@ GROUPS: Mapping[str, Sequence[str]] = {
     **dict.fromkeys(("snapshots", "list"), ()),
     "reproduce": (*CHROOT_GROUPS, "git"),
     "serve-netboot": (*IMAGE_GROUPS, "serve", "ip"),
-    "lab": LAB_GROUPS,
+    **dict.fromkeys(("lab", "demo"), LAB_GROUPS),
     "lab-console": ("console",),
     "lint": _LINT,
     "test": (*_LINT, *_TEST),

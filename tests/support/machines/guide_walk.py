@@ -45,6 +45,7 @@ def guide_cluster(walk: Tour) -> None:
     _a_node_is_shut_down_and_removed(walk)
     _3_5_1_swap_by_one_command_and_by_hand(walk)
     _3_5_2_a_local_boot_device(walk)
+    _3_7_the_demo_shows_one_root_and_names_the_package_that_is_missing(walk)
     _4_1_the_server_runs_on_the_interconnect(walk)
 
 
@@ -268,6 +269,13 @@ def _3_5_2_a_local_boot_device(walk: Tour) -> None:
     assert re.search(r"node 2 boots from /dev/sda1 of its own \(UUID=\S+\)", output)
     assert re.search(r"^2\s.*\sUUID=[-0-9a-f]+$", walk.ok("cat /etc/clustertab"), re.MULTILINE)
     walk.until("ssi-status", r"^all is well", BOOT_S)
+
+
+def _3_7_the_demo_shows_one_root_and_names_the_package_that_is_missing(walk: Tour) -> None:
+    keys = [(r"q quits", ""), (r"It needs: apt-get install openssi-migrate[\s\S]*q quits", "q")]
+    walk.dialogue(walk.steps["step-3-7"][0], keys, r"held: \d.*\n|failed: \d.*\n", BOOT_S)
+    walk.one.wait(PROMPT, BOOT_S)
+    assert "held: 1; skipped: 2" in walk.one.text
 
 
 def _4_1_the_server_runs_on_the_interconnect(walk: Tour) -> None:

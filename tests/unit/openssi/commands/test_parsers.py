@@ -59,7 +59,8 @@ def test_the_old_name_of_ssi_addnode_is_its_own(name: str) -> None:
 
 
 def test_every_internal_program_has_help_and_version() -> None:
-    stubs = [path for path in (ROOT / "node/tools/usr/lib/openssi").iterdir() if b"call_main(" in path.read_bytes()]
+    programs = filter(Path.is_file, (ROOT / "node/tools/usr/lib/openssi").iterdir())
+    stubs = [path for path in programs if b"call_main(" in path.read_bytes()]
     assert {"exchange-loads", "hold-service-address", "record-transitions", "refresh"} <= {stub.name for stub in stubs}
     for stub in stubs:
         assert {"--help", "--version"} <= set(stub_table(stub).options), stub.name

@@ -1,0 +1,1 @@
+"""The demo: five acts that show a cluster by its real commands, and check their results."""

@@ -1,0 +1,54 @@
+"""ssi-demo's verdicts and refusals, with an onnode that runs its command here."""
+
+import pytest
+from support.cluster.commands import run_command
+
+
+@pytest.fixture
+def demo(cluster_tree, tmp_path, monkeypatch, capsys):
+    """The command, with the text of an onnode; it must leave the home empty."""
+    home, programs = tmp_path / "home", tmp_path / "bin"
+    home.mkdir()
+    programs.mkdir()
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.setenv("PATH", f"{programs}:/usr/bin:/bin")
+
+    def call(*words, onnode='shift; exec "$@"'):
+        (programs / "onnode").write_text(f"#!/bin/sh\n{onnode}\n")
+        (programs / "onnode").chmod(0o755)
+        status = run_command("ssi-demo", list(words), monkeypatch)
+        assert list(home.iterdir()) == []
+        return status, "".join(capsys.readouterr())
+
+    return call
+
+
+def test_an_act_shows_its_commands_and_holds_only_with_the_right_result(demo):
+    status, text = demo("--unattended", "1")
+    assert status == 0 and "$ onnode 2 cat note\nhello from node 1\nIt held: " in text
+    status, text = demo("--unattended", "1", onnode=r"printf 'other\033[2J text\n'")
+    assert status == 1 and "It failed: node 2 has read another text" in text and "\x1b" not in text
+    assert demo("--unattended", "1", onnode="exit 255")[0] == 1
+
+
+def test_an_act_without_its_package_is_skipped_with_the_lines_that_install_it(demo):
+    status, text = demo("--unattended", "4", "2", "1")
+    assert status == 3 and text.endswith("held: 1; skipped: 2 4\n")
+    assert "It needs: apt-get install openssi-migrate\n" in text
+    assert (
+        "It needs: apt-get install openssi-loadlevel; apt-get install openssi-migrate; ln /bin/bash /bin/bash-ll; loadlevel migrate\n"
+        in text
+    )
+
+
+def test_nobody_is_asked_to_pull_the_plug_of_the_only_server_of_the_root(demo, cluster_tree):
+    (cluster_tree / "run/ssi/nodenum").write_text("2\n")
+    status, text = demo("--unattended", "5")
+    assert status == 3 and "onnode 1 ssi-demo 5" in text and "Pull" not in text
+
+
+def test_bad_input_gets_one_line(demo, cluster_tree):
+    assert demo("--unattended", "6") == (2, "ssi-demo: error: ACT: expected 1 to 5 (see ssi-demo --help)\n")
+    assert demo() == (1, "ssi-demo: error: no terminal to read keys from (--unattended)\n")
+    (cluster_tree / "run/ssi/members.json").write_text('{"members": []}')
+    assert "no other node is UP (power one on" in demo("--unattended")[1]
