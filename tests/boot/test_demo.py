@@ -6,7 +6,6 @@ import re
 from dataclasses import replace
 
 import pytest
-from support.machines.extra_packages import offer_packages
 from support.machines.migrating_cluster import install_migrate, read_pages
 
 from openssi.demo.acts import PLUG
@@ -23,10 +22,8 @@ LEFT_OVER = "ls -d /home/alice/ssi-demo.* 2>/dev/null; pgrep --list-name '^demo-
 def test_all_five_acts_hold_and_ssi_top_shows_their_events(walk):
     walk.resume(install_migrate)
     read_pages(walk)
-    with offer_packages(walk):
-        for step in ("step-loadlevel-install", "step-loadlevel-shell"):
-            walk.follow(step)
-    walk.ok(walk.steps["step-loadlevel-migrate"][-1])
+    for step in ("step-loadlevel-install", "step-loadlevel-shell", "step-loadlevel-migrate"):
+        walk.follow(step)
     before = len(walk.one.text)
     walk.one.send(f"{AS_ALICE}{walk.steps['step-3-7'][0]} --unattended; echo status $?\n")
     walk.one.wait(rf"{PLUG} 2 \(beta\)", BOOT_S, fail=r"status \d")

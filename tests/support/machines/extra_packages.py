@@ -34,7 +34,8 @@ def offer_packages(tour: Tour, *names: str, debs: tuple[Path, ...] = ()) -> Iter
             f"apt-get -qq --no-list-cleanup -o Dir::Etc::SourceList={_LIST} -o Dir::Etc::SourceParts=/dev/null update"
         )
         yield
-        tour.ok(f"rm {_LIST}")
+        # A cluster that is resumed takes all lists of this host for those of our repository.
+        tour.ok(f"rm {_LIST} /var/lib/apt/lists/{uri.replace('http://127.0.0.1', machines.HOST).rstrip('/')}_*")
 
 
 def copy_files(tour: Tour, paths: Iterable[Path], directory: str) -> None:
