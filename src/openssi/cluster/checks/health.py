@@ -13,7 +13,7 @@ from pathlib import Path
 
 from openssi.cluster.boot import boot_services, localboot
 from openssi.cluster.cdsl import cdsl, link_repair
-from openssi.cluster.checks import failover_checks, shared_root
+from openssi.cluster.checks import failover_checks, ltsp_leaks, shared_root
 from openssi.cluster.config import configuration, fstab, hand_edits, interfaces, plain_tables
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.etc import derived_files
@@ -424,6 +424,7 @@ _CHECKS: dict[str, Callable[[Cluster], Iterable[Problem]]] = {
     "locks": _check_locks,
     "state": lambda cluster: (Problem("state", *one) for one in shared_root.list_shared_writes(cluster.root)),
     "acls": lambda cluster: (Problem("acls", *one) for one in shared_root.list_fragile_acls(cluster.root)),
+    "ltsp": lambda cluster: (Problem("ltsp", *one) for one in ltsp_leaks.list_ltsp_leaks(cluster.root)),
     "space": _check_space,
     "journals": _check_journals,
     "apparmor": _check_denials,
