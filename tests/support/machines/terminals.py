@@ -8,11 +8,13 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+from openssi.cluster.config import configuration
 from openssi.core.qemu import Machine, qemu_command
 from openssi.desktop.terminals import apt_sources, image
 from openssi_build.cache import make_once
 from openssi_build.project import Project
 from openssi_build.upstream.chroot import Chroot
+from support.cluster.clusters import make_cluster
 from support.tools import ROOT, needs
 from support.waiting import eventually
 
@@ -39,7 +41,7 @@ PLANTED = {
     f"home/{ACCOUNT}/.ssh/id_ed25519": SECRET,
     "root/.ssh/id_ed25519": SECRET,
 }
-MAC = "52:54:00:0b:0b:01"
+MAC, CVIP = "52:54:00:0b:0b:01", "192.168.1.100"
 BOOT_S = 1800.0  # a safety net: an idle machine without KVM takes three minutes
 _BUILD = "from pathlib import Path; from openssi.desktop.terminals import image; image.build_image(Path('/'))"
 _PROMPT_COLOUR = bytes.fromhex("1d3246")
@@ -149,3 +151,12 @@ def press_keys(terminal: Machine, *chords: str) -> None:
 def type_text(terminal: Machine, text: str) -> None:
     """Type ``text`` on the terminal's keyboard, an American one; a newline is Enter."""
     press_keys(terminal, *(_KEYS.get(char, f"shift-{char.lower()}" if char.isupper() else char) for char in text))
+
+
+def make_terminal_cluster(root: Path, suite: str) -> Path:
+    """Return ``root``, made the tree of a cluster of Debian ``suite`` with the interconnect 10.0.0.0/24 and the CVIP."""
+    make_cluster(root)
+    with (root / configuration.SETTINGS).open("a") as stream:
+        stream.write(f'cvip = "{CVIP}"\n')
+    (root / "etc/os-release").write_text(f"VERSION_CODENAME={suite}\n")
+    return root

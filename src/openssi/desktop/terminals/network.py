@@ -14,6 +14,7 @@ from openssi.core.network import link_probes, network_links
 from openssi.core.network.addresses import parse_interface, parse_ipv4
 
 _POOL = 250  # at most so many addresses are chosen without being asked for
+_OFFER_S = 8.0  # a server may ping an address before it offers that: dnsmasq does for three seconds
 
 
 def choose_card(cluster: Cluster, name: str) -> Interface:
@@ -38,7 +39,7 @@ def choose_card(cluster: Cluster, name: str) -> Interface:
 
 def check_dhcp_servers(cluster: Cluster, card: Interface, *, proxy: bool, say: Callable[[str], None]) -> None:
     """Ask for DHCP servers at ``card``; Error if one answers unless we are a ``proxy``, and if the interconnect's does."""
-    servers = link_probes.find_dhcp_servers(card.name, card.mac)
+    servers = link_probes.find_dhcp_servers(card.name, card.mac, seconds=_OFFER_S)
     if any(IPv4Address(address) in cluster.interconnect for address in servers):
         raise Error(
             f"interface {card.name}: on the same switch as the interconnect, whose DHCP server answers there",

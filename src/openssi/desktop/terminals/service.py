@@ -13,7 +13,7 @@ from openssi.cluster.config import configuration
 from openssi.cluster.config.interfaces import Interface
 from openssi.core import files, run
 from openssi.core.errors import Error
-from openssi.desktop import certificate  # type: ignore[attr-defined,unused-ignore]
+from openssi.desktop import certificate
 from openssi.desktop.terminals import boot_server, image, network
 from openssi.desktop.terminals.settings import (
     FILE,
@@ -57,13 +57,13 @@ def serve_terminals(
         raise Error("--range: with --proxy-dhcp the other server leases the addresses", hint="leave one of them out")
     card = network.choose_card(cluster, interface)
     pool: tuple[str, ...] = () if lease_range is None else network.parse_pool(lease_range, card, cvip)
+    _check_lock(root)
     if builds := rebuild or image.find_image(root) is None:
         image.check_build(root)
-    before = _read_last_settings(root, card)
-    _check_ports(card, serving=before is not None)
+    _check_ports(card, serving=(root / FILE).exists())
     network.check_dhcp_servers(cluster, card, proxy=proxy_dhcp, say=say)
     if not proxy_dhcp and not pool:
-        pool = _choose_pool(root, card, cvip, before)
+        pool = _choose_pool(root, card, cvip)
     where = f"{card.name} ({card.network}), {_describe_dhcp(pool)}"
     if dry_run:
         say(f"would {'build' if builds else 'keep'} the terminals' image in /{image.IMAGES}")
@@ -80,17 +80,17 @@ def serve_terminals(
     say(f"terminals boot from {where}")
 
 
-def _read_last_settings(root: Path, card: Interface) -> TerminalSettings | None:
-    """Return the settings by which ``card`` is served so far; faulty ones count as none, since they are about to be replaced."""
+def _check_lock(root: Path) -> None:
+    """Raise Error while another call is at work."""
+    if (root / _LOCK).exists():
+        with files.lock_file(root / _LOCK, timeout=0):
+            pass
+
+
+def _choose_pool(root: Path, card: Interface, cvip: str) -> tuple[str, ...]:
+    """Return the range in use; a new one if that is of another network, has the CVIP now, or is in a faulty file."""
     with contextlib.suppress(Error):
-        if (settings := read_terminal_settings(root)) and settings.network == str(card.network):
-            return settings
-    return None
-
-
-def _choose_pool(root: Path, card: Interface, cvip: str, before: TerminalSettings | None) -> tuple[str, ...]:
-    if before and before.pool:
-        with contextlib.suppress(Error):  # the CVIP may have moved into it
+        if (before := read_terminal_settings(root)) and before.pool:
             return network.parse_pool("-".join(before.pool), card, cvip)
     return network.choose_pool(card, cvip, {lease.ip for lease in dhcp.read_leases(root / boot_server.LEASES)})
 
@@ -133,8 +133,8 @@ def _order_units(root: Path, verb: str) -> bool:
 def _wait_for_servers(card: Interface) -> None:
     end = time.monotonic() + _START_S
     while lacking := sorted(_PORTS.keys() - {port for port, _ in _list_listeners(card)}):
-        failed = run.run_status(["systemctl", "is-active", *boot_server.UNITS], timeout=run.PATIENCE_S)[1].split()
-        if set(failed) != {b"active"} or time.monotonic() > end:
+        states = run.run_status(["systemctl", "is-active", *boot_server.UNITS], timeout=run.PATIENCE_S)[1].split()
+        if set(states) != {b"active"} or time.monotonic() > end:
             raise Error(
                 f"interface {card.name}: the terminals' boot server does not listen on {', '.join(lacking)}",
                 hint="journalctl --unit 'openssi-terminals*'",

@@ -18,7 +18,7 @@ _NAME = re.compile(r"\w[\w.@-]{0,63}")
 _BACKGROUND, _TEXT, _WARNING = "#1d3246", "#ffffff", "#ffd27f"
 _FONT = "DejaVu Sans"
 _POLL_MS = 200
-_ATTEMPTS = 40  # to reconnect, five seconds or more apart: longer than a failover takes
+_ATTEMPTS = 20  # to reconnect, five seconds or more apart
 _FIRST_FAILURE = 128  # xfreerdp's lower statuses say how a session has ended (client/X11/xfreerdp.h)
 _CANCELLED, _TLS_FAILED = 145, 143
 
