@@ -8,7 +8,7 @@ documents := $(basename $(wildcard *.md))
 manuals := $(sort $(basename $(notdir $(wildcard man/*.md))))
 # A link from one document to another is written to its source, NAME.md.
 pandoc := pandoc --from=markdown --standalone --lua-filter=links.lua
-to_html := $(pandoc) --to=html5 --toc --no-highlight --template=page.html --lua-filter=navigation.lua --metadata=manuals='$(manuals)'
+to_html := $(pandoc) --to=html5 --toc --no-highlight --embed-resources --template=page.html --lua-filter=navigation.lua --metadata=manuals='$(manuals)'
 html_parts := index.md links.lua navigation.lua page.html style.css
 
 all: man html $(documents:%=$(OUT)/pdf/%.pdf) $(documents:%=$(OUT)/text/%)

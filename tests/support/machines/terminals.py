@@ -93,11 +93,6 @@ def _build(project: Project, target: Path) -> None:
         shutil.copytree(built, target)
 
 
-def terminal_command(switch: Path) -> list[str]:
-    """Return the qemu command of a terminal on the vde switch ``switch``; add uefi_words() for UEFI."""
-    return [*terminal_words(), "-netdev", f"vde,id=net,sock={switch}"]
-
-
 def terminal_words(card: str = "") -> list[str]:
     """Return the qemu command of a terminal without its cable, the netdev ``net``; ``card`` are further options of its NIC."""
     return [
@@ -125,6 +120,11 @@ def read_screen(terminal: Machine) -> bytes:
 def shows_prompt(screen: bytes) -> bool:
     """Return True if ``screen`` is the prompt: mostly its colour, and its white field."""
     return screen.count(_PROMPT_COLOUR) > len(screen) / 3 * 0.8 and b"\xff" * 3 * 200 in screen
+
+
+def shows_login(screen: bytes) -> bool:
+    """Return True if ``screen`` has xrdp's dialog, by the colour of its background."""
+    return screen.count(bytes.fromhex("f0f0f0") * 300) > 100
 
 
 def wait_for_screen(terminal: Machine, condition: Callable[[bytes], bool], event: str) -> None:
