@@ -22,12 +22,13 @@ from openssi.cluster.membership.serf import DOWN, LIVING, NEVERUP, UP
 from openssi.cluster.nfsroot import service_address
 from openssi.cluster.remote import remote_commands
 from openssi.cluster.remote.remote_commands import format_ranges
-from openssi.commands import root_directory
+from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core.errors import Error
 from openssi.core.network.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, original_settings, port_weights
 from openssi.initrd import installed_images
+from openssi.metrics import collection
 
 _PERIOD_S = 2.0
 _SLOW_S = 60.0  # checking the boot images rebuilds them in memory
@@ -41,25 +42,40 @@ def _parser() -> Parser:
         "ssi-status",
         "Print nodes, load, memory, uptime, and the problems that need attention.",
         reports=True,
-        epilog="exit status: 0, or 1 if something needs attention (with --json always 0; with --check see there)",
+        epilog="exit status: 0, or 1 if something needs attention (with --json and --prometheus always 0; with --check see there)",
     )
     parser.add_argument(
         "--check",
         action="store_true",
         help="check the init node, for monitoring: exit status 0 ok, 1 warning, 2 critical, 3 unknown",
     )
+    parser.add_argument(
+        "--prometheus",
+        action="store_true",
+        help="print metrics in Prometheus's text format; with --check, the number of problems that it finds",
+    )
     parser.add_argument("-w", "--watch", action="store_true", help="print a new screen every 2 seconds, until Ctrl-C")
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Print the screen once, repeatedly (--watch), or as JSON; return 1 if something needs attention."""
-    options = _parser().parse_args(argv)
+    """Print the screen once, repeatedly (--watch), as JSON or as metrics; return 1 if something needs attention."""
+    parser = _parser()
+    options = parser.parse_args(argv)
+    if options.prometheus and (options.json or options.watch):
+        parser.error("--prometheus: expected neither --json nor --watch")
     root = root_directory()
     if options.check:
         if configuration.this_node_number(root) is not None and not configuration.is_init_node(root):
             return remote_commands.forward_command("init", ["ssi-status", *argv])
-        return check_init_node(root, as_json=options.json)
+        if not options.prometheus:
+            return check_init_node(root, as_json=options.json)
+    if options.prometheus:
+        if options.check:
+            sys.stdout.write(collection.collect_check_metrics(root, _find_all_problems, print_warning))
+        else:
+            sys.stdout.write(collection.collect_metrics(root, _find_quick_problems, print_warning))
+        return 0
     if options.json:
         view = observe_cluster(root)
         problems = attention_lines(root, view, _list_slow_problems(view.cluster))
@@ -90,7 +106,7 @@ def check_init_node(root: Path, *, as_json: bool) -> int:
         print(json.dumps({"status": "unknown", "reason": str(error)}) if as_json else f"unknown: {error}")
         return 3
     checks: dict[str, health.Check] = {
-        "nodes": lambda: [Problem("nodes", line) for line in _node_lines(root, observe_cluster(root))],
+        "nodes": lambda: _find_node_problems(root),
         "images": lambda: [Problem("images", line) for line in installed_images.list_image_problems(root)],
     }
     problems = [*health.check_cluster(cluster), *health.run_checks(checks)]
@@ -101,6 +117,27 @@ def check_init_node(root: Path, *, as_json: bool) -> int:
     else:
         print("\n".join(map(str, problems)) or "all is well")
     return status
+
+
+def _find_node_problems(root: Path) -> list[Problem]:
+    return [Problem("nodes", line) for line in _node_lines(root, observe_cluster(root))]
+
+
+def _find_all_problems(root: Path) -> list[Problem]:
+    """Return the problems of --check, but for the boot images: they are never critical, and checking them rebuilds them."""
+    cluster = configuration.load_cluster(root)
+    return [*health.check_cluster(cluster), *health.run_checks({"nodes": lambda: _find_node_problems(root)})]
+
+
+def _find_quick_problems(root: Path) -> list[Problem]:
+    """Return the problems of the screen, but for the boot images and the tree that serves them."""
+    view = observe_cluster(root)
+    return [
+        *(Problem("nodes", line) for line in _node_lines(root, view)),
+        *health.check_redundancy(view.cluster),
+        *(Problem("addresses", line, critical=True) for line in _service_address_lines(root, view)),
+        *(Problem("cvip", line) for line in _cvip_lines(root, view)),
+    ]
 
 
 def node_facts(view: ClusterView) -> list[dict[str, object]]:
