@@ -1,4 +1,4 @@
-"""exchange-loads: the daemon that sends this node's load to the others and keeps theirs."""
+"""exchange-loads: the daemon that sends this node's load to the others and keeps theirs; for ssi-top also the busiest processes."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ import select
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from threading import Event
 
@@ -19,6 +21,7 @@ from openssi.commands import root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.top.process_exchange import ProcessExchange
 
 _RELOAD_S = 60.0
 _BACKLOG = 500  # datagrams: four rounds of the largest cluster
@@ -40,12 +43,14 @@ def main(argv: Sequence[str]) -> int:
     files.write_file(root / load_figures.STARTED, "", durable=False)
     ended = Event()
     reader = ThreadPoolExecutor(1)
+    meter = load_figures.ProcessorMeter(root)
     try:
-        while True:
-            reading = reader.submit(await_next_table, cluster, ended)
-            with NodeDatagrams(cluster, number) as datagrams:
-                exchange_loads(root, datagrams, number, until=reading.done)
-            cluster = reading.result()
+        with ProcessExchange(root, number, partial(print, flush=True)) as processes:
+            while True:
+                reading = reader.submit(await_next_table, cluster, ended)
+                with NodeDatagrams(cluster, number) as datagrams:
+                    exchange_loads(root, datagrams, number, until=reading.done, meter=meter, processes=processes)
+                cluster = reading.result()
     finally:
         ended.set()  # or an error would wait for the minute
         reader.shutdown()
@@ -65,22 +70,36 @@ def await_next_table(cluster: Cluster, ended: Event) -> Cluster:
         return cluster  # until it is corrected, the last good table counts
 
 
-def exchange_loads(root: Path, datagrams: NodeDatagrams, number: int, *, until: Callable[[], bool]) -> None:
-    """Send this node's load each two seconds and receive those of the others, ``until`` that returns True."""
+def exchange_loads(
+    root: Path,
+    datagrams: NodeDatagrams,
+    number: int,
+    *,
+    until: Callable[[], bool],
+    meter: load_figures.ProcessorMeter | None = None,
+    processes: ProcessExchange | None = None,
+) -> None:
+    """Send this node's load each two seconds and receive those of the others, ``until`` that returns True.
+
+    ``meter`` is that of an earlier call; ``processes`` shares the ``datagrams``.
+    """
+    meter = meter or load_figures.ProcessorMeter(root)
+    if processes:
+        processes.send = datagrams.send
     last_loads = load_figures.read_last_loads(root)
     while not until():
         due = time.monotonic() + load_figures.PERIOD_S
-        own_load = load_figures.measure_load(root, number)
+        own_load = replace(load_figures.measure_load(root, number), busy=meter.measure_busy())
         last_loads[number] = load_figures.decode_load(load_figures.encode_load(own_load), time.time())
         datagrams.send(load_figures.encode_load(own_load))
         # On a busy node this round may take all its time: the others are not given up while their datagrams wait.
         for _ in range(_BACKLOG):
             if not select.select([datagrams], [], [], 0)[0]:
                 break
-            _receive(datagrams, last_loads)
+            _receive(datagrams, last_loads, processes)
         files.write_file(root / load_figures.FILE, load_figures.format_loads(last_loads), durable=False)
         while (rest := due - time.monotonic()) > 0 and select.select([datagrams], [], [], rest)[0]:
-            _receive(datagrams, last_loads)
+            _receive(datagrams, last_loads, processes)
 
 
 def _renew_lease(root: Path) -> None:
@@ -89,11 +108,15 @@ def _renew_lease(root: Path) -> None:
         os.statvfs(root)
 
 
-def _receive(datagrams: NodeDatagrams, last_loads: dict[int, load_figures.Load]) -> None:
-    """Receive one datagram; ignore it unless it is the load of the node that sent it."""
+def _receive(
+    datagrams: NodeDatagrams, last_loads: dict[int, load_figures.Load], processes: ProcessExchange | None
+) -> None:
+    """Receive one datagram; ignore it unless it is the load of the node that sent it, or for ``processes``."""
     if (received := datagrams.receive()) is None:
         return
     sender, datagram = received
+    if processes and processes.take(sender, datagram):
+        return
     try:
         load = load_figures.decode_load(datagram, time.time())
     except ValueError:

@@ -17,6 +17,7 @@ PYTHON_PACKAGES = {
     "jinja2": "python3-jinja2",
     "lz4": "python3-lz4",
     "msgpack": "python3-msgpack",
+    "rich": "python3-rich",
     "tomlkit": "python3-tomlkit",
     "zstandard": "python3-zstandard",
 }

@@ -34,6 +34,7 @@ class Load:
     ``load`` is the load average of one minute divided by the processors; ``when`` is the time of receipt.
     ``has_pid_range`` is True if the node gives out the PIDs of its range.
     ``clock`` is the time of the node's own clock at the moment of measuring.
+    ``busy`` is the part of the processors' time, 0 to 1, that was used since the load before; None if that is not known.
     A new field needs a default: nodes with an older release do not send it.
     """
 
@@ -52,6 +53,7 @@ class Load:
     has_pid_range: bool = False
     running: int | None = None
     clock: float | None = None
+    busy: float | None = None
 
     @property
     def level(self) -> int:
@@ -80,6 +82,27 @@ def measure_load(root: Path, number: int) -> Load:
         running=max(0, int(running.split("/")[0]) - 1),
         clock=round(time.time(), 3),
     )
+
+
+class ProcessorMeter:
+    """Measures the utilisation of the processors by /proc/stat of the tree ``root``."""
+
+    def __init__(self, root: Path) -> None:
+        self._path = root / "proc/stat"
+        self._ticks: tuple[int, int] | None = None  # all, and idle ones
+
+    def measure_busy(self) -> float | None:
+        """Return the part of their time since the last call in which they were neither idle nor waiting for I/O; None at first."""
+        try:
+            with self._path.open() as stream:
+                ticks = [int(word) for word in stream.readline().split()[1:9]]  # guests are counted in user and nice
+        except OSError:
+            return None
+        before, self._ticks = self._ticks, (sum(ticks), sum(ticks[3:5]))
+        if before is None or self._ticks[0] <= before[0]:
+            return None
+        idle = (self._ticks[1] - before[1]) / (self._ticks[0] - before[0])
+        return round(min(1.0, max(0.0, 1 - idle)), 3)  # iowait can run backwards (proc_stat(5))
 
 
 def _pressure(root: Path) -> float | None:
@@ -139,10 +162,9 @@ def decode_load(datagram: bytes, when: float) -> Load:
         raise ValueError("ill-typed field")
     if type(fields["load"]) not in (int, float) or type(fields["kernel"]) is not str:
         raise ValueError("ill-typed load or kernel")
-    if fields["pressure"] is not None and not (
-        type(fields["pressure"]) in (int, float) and 0 <= fields["pressure"] <= 1
-    ):
-        raise ValueError("pressure: expected 0 to 1")
+    for key in ("pressure", "busy"):
+        if fields[key] is not None and not (type(fields[key]) in (int, float) and 0 <= fields[key] <= 1):
+            raise ValueError(f"{key}: expected 0 to 1")
     if fields["running"] is not None and not (type(fields["running"]) is int and 0 <= fields["running"] <= _HIGHEST):
         raise ValueError("running: expected a number of tasks")
     if fields["clock"] is not None and not (type(fields["clock"]) in (int, float) and 0 <= fields["clock"] <= _HIGHEST):
@@ -160,14 +182,19 @@ def format_loads(loads: Mapping[int, Load]) -> str:
     return json.dumps([asdict(loads[number]) for number in sorted(loads)]) + "\n"
 
 
+def parse_loads(text: str) -> dict[int, Load]:
+    """Return the loads by node number in the text of /run/ssi/loads.json, however old; ValueError when it is damaged."""
+    return {load["number"]: _make_load(load) for load in json.loads(text)}
+
+
 def read_loads(root: Path, now: float | None = None) -> dict[int, Load]:
     """Return the loads by node number that are at most 8 seconds old; empty when no exchange runs."""
     try:
-        loads = json.loads((root / FILE).read_text())
+        loads = parse_loads((root / FILE).read_text())
     except (FileNotFoundError, ValueError):
         return {}
     limit = (time.time() if now is None else now) - STALE_S
-    return {load["number"]: _make_load(load) for load in loads if load["when"] >= limit}
+    return {number: load for number, load in loads.items() if load.when >= limit}
 
 
 def read_last_loads(root: Path) -> dict[int, Load]:

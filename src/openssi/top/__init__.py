@@ -1,0 +1,1 @@
+"""The live view of the cluster, ssi-top, and the exchange of the busiest processes that feeds it."""
