@@ -14,6 +14,7 @@ from openssi_build.bench import (
     netboot_speed,
     node_boot_speed,
     repository_speed,
+    top_speed,
 )
 from openssi_build.project import Project
 
@@ -29,6 +30,7 @@ def run_bench(project: Project, part: str, *, packages: int, times: int) -> None
         "initrd": lambda: initrd_speed.bench_initrd(project, times=times),
         "cluster": lambda: cluster_speed.bench_cluster(project),
         "migrate": lambda: migrate_speed.bench_migrate(project),
+        "top": lambda: top_speed.bench_top(project, times=times),
         "failover": lambda: failover_speed.bench_failover(project),
         "failover-join": lambda: failover_join_speed.bench_failover_join(project, times=times),
     }

@@ -58,9 +58,9 @@ def fuzz(project: Project, part: str = "repository", times: int = -1, seed: int 
 @task(
     word="part",
     help={
-        "part": "repo, netboot, node-boot, initrd, cluster, migrate, failover or failover-join",
+        "part": "repo, netboot, node-boot, initrd, cluster, migrate, top, failover or failover-join",
         "packages": "how many packages the pool of bench repo has",
-        "times": "how often repo, netboot, node-boot, initrd and failover-join are measured",
+        "times": "how often repo, netboot, node-boot, initrd, top and failover-join are measured",
     },
 )
 def bench(project: Project, part: str = "repo", packages: int = 10_000, times: int = 3) -> None:
