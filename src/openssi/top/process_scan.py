@@ -34,7 +34,7 @@ class BusyProcess(NamedTuple):
 
 
 class _Sample(NamedTuple):
-    ticks: int  # since the scan before
+    cpu: float  # since the scan before
     has_terminal: bool  # of idle processes, those of people come first
     pages: int
     pid: int
@@ -47,24 +47,25 @@ class ProcessScanner:
 
     def __init__(self, root: Path, number: int) -> None:
         self._root, self._number = root, number
-        self._ticks: dict[tuple[int, bytes], int] = {}  # by PID and time of start
+        self._ticks: dict[tuple[int, bytes], tuple[int, float]] = {}  # and when, by PID and time of start
         self._users: dict[int, str] = {}
         self._when = time.monotonic()
         self._sample_all()
 
     def list_busiest(self) -> list[BusyProcess]:
         """Return those that have used the most processor time, then those with the most memory; no stand-in of a moved job."""
-        before, self._when = self._when, time.monotonic()
         samples = self._sample_all()
         chosen = heapq.nlargest(BY_CPU, samples)
         chosen += heapq.nlargest(BY_MEMORY, set(samples) - set(chosen), key=lambda sample: sample.pages)
         processes = []
         for sample in chosen:
             with suppress(OSError):  # it has ended
-                processes.append(self._describe(sample, self._when - before))
+                processes.append(self._describe(sample))
         return processes
 
     def _sample_all(self) -> list[_Sample]:
+        """Each process has its own time of measuring: while the root is away, a scan hangs at any place."""
+        last_scan, self._when = self._when, time.monotonic()
         proc, away = str(self._root / "proc"), set(_list_names(self._root / pid_ranges.AWAY))
         samples, ticks = [], {}
         for entry in _list_names(proc):
@@ -77,14 +78,15 @@ class ProcessScanner:
             if len(fields := rest.split()) < 22:
                 continue
             key = (int(entry), fields[19])
-            ticks[key] = int(fields[11]) + int(fields[12])
-            used, pages = max(0, ticks[key] - self._ticks.get(key, 0)), int(fields[21])
-            if used or pages:
-                samples.append(_Sample(used, fields[4] != b"0", pages, key[0], fields[0], head.partition(b"(")[2]))
+            total, now = ticks[key] = int(fields[11]) + int(fields[12]), time.monotonic()
+            before, then = self._ticks.get(key, (0, last_scan))
+            cpu, pages = max(0, total - before) / max(1, (now - then) * _TICKS), int(fields[21])
+            if cpu or pages:
+                samples.append(_Sample(cpu, fields[4] != b"0", pages, key[0], fields[0], head.partition(b"(")[2]))
         self._ticks = ticks
         return samples
 
-    def _describe(self, sample: _Sample, seconds: float) -> BusyProcess:
+    def _describe(self, sample: _Sample) -> BusyProcess:
         directory = f"{self._root}/proc/{sample.pid}"
         status = dict(line.partition(b":")[::2] for line in _read(f"{directory}/status", 2**20).split(b"\n"))
         pid, home = sample.pid, self._number
@@ -99,7 +101,7 @@ class ProcessScanner:
             home=home,
             user=self._name_user(int(status[b"Uid"].split()[1])),
             state=sample.state.decode(),
-            cpu=round(sample.ticks / _TICKS / max(seconds, 1 / _TICKS), 3),
+            cpu=round(sample.cpu, 3),
             memory_kib=sample.pages * _PAGE_KIB,
             command=command.decode(errors="replace"),
         )

@@ -90,6 +90,7 @@ class ProcessorMeter:
     def __init__(self, root: Path) -> None:
         self._path = root / "proc/stat"
         self._ticks: tuple[int, int] | None = None  # all, and idle ones
+        self._busy: float | None = None
 
     def measure_busy(self) -> float | None:
         """Return the part of their time since the last call in which they were neither idle nor waiting for I/O; None at first."""
@@ -99,10 +100,10 @@ class ProcessorMeter:
         except OSError:
             return None
         before, self._ticks = self._ticks, (sum(ticks), sum(ticks[3:5]))
-        if before is None or self._ticks[0] <= before[0]:
-            return None
-        idle = (self._ticks[1] - before[1]) / (self._ticks[0] - before[0])
-        return round(min(1.0, max(0.0, 1 - idle)), 3)  # iowait can run backwards (proc_stat(5))
+        if before and self._ticks[0] > before[0]:  # after a round that has hung, the next follows at once
+            idle = (self._ticks[1] - before[1]) / (self._ticks[0] - before[0])
+            self._busy = round(min(1.0, max(0.0, 1 - idle)), 3)  # iowait can run backwards (proc_stat(5))
+        return self._busy
 
 
 def _pressure(root: Path) -> float | None:

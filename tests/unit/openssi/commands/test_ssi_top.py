@@ -124,6 +124,6 @@ def test_utilisation_is_that_since_the_last_load(tmp_path: Path) -> None:
     for ticks in ("900 0 0 100 0 0 0 0 0 0", "920 0 5 165 10 0 0 0 20 0", "920 0 5 165 10 0 0 0 20 0"):
         (tmp_path / "proc/stat").write_text(f"cpu  {ticks}\ncpu0 1 1 1 1\n")
         figures.append(meter.measure_busy())
-    assert figures == [None, 0.25, None]
+    assert figures == [None, 0.25, 0.25]
     with pytest.raises(ValueError, match="busy"):
         load_figures.decode_load(load_figures.encode_load(replace(make_load(1), busy=1.5)), 0.0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from support.waiting import eventually
@@ -28,22 +29,36 @@ def put_process(
     (directory / "cmdline").write_bytes(b"run\0\xff\0" if pages else b"")
 
 
-def test_processor_time_counts_since_the_last_scan(tmp_path: Path) -> None:
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    monkeypatch.setattr(process_scan, "time", Mock(monotonic=(clock := Mock(return_value=0.0))))
+    return clock
+
+
+def test_a_scan_that_hangs_counts_the_time_for_which_it_has(tmp_path: Path, clock: Mock) -> None:
+    put_process(tmp_path, 10)
+    scanner = ProcessScanner(tmp_path, 2)
+    put_process(tmp_path, 10, 1000)
+    clock.side_effect = [2.0, 10.0]
+    assert scanner.list_busiest()[0].cpu == 1
+
+
+def test_processor_time_counts_since_the_last_scan(tmp_path: Path, clock: Mock) -> None:
     for pid, ticks in ((10, 9000), (11, 100), (12, 5000), (13, 0), (14, 0)):
         put_process(tmp_path, pid, ticks, pages=int(pid < 13))
     scanner = ProcessScanner(tmp_path, 2)
     put_process(tmp_path, 11, 150)
     put_process(tmp_path, 12, 80, start=2)  # another process with that number
     put_process(tmp_path, 13, 20, pages=0)
+    clock.return_value = 2.0
     found = scanner.list_busiest()
     assert [(one.pid, one.user, one.command) for one in found] == [
         (12, "4711", "run \ufffd"), (11, "4711", "run \ufffd"), (13, "4711", "[a) (b]"), (10, "4711", "run \ufffd"),
     ]  # fmt: skip
-    assert found[0].cpu / found[2].cpu == pytest.approx(4, rel=0.1)
-    assert found[3].cpu == 0
+    assert [one.cpu for one in found] == [0.4, 0.25, 0.1, 0]
 
 
-def test_an_idle_process_with_much_memory_is_among_them(tmp_path: Path) -> None:
+def test_an_idle_process_with_much_memory_is_among_them(tmp_path: Path, clock: Mock) -> None:
     scanner = ProcessScanner(tmp_path, 2)
     for pid in range(10, 40):
         put_process(tmp_path, pid, pid)
