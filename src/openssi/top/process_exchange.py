@@ -90,7 +90,8 @@ class ProcessExchange:
             self.take(self._number, datagram)
             self.send(datagram)
             for part in (0.25, 0.5):
-                self._ended.wait(load_figures.PERIOD_S * part)
+                if self._ended.wait(load_figures.PERIOD_S * part):
+                    return
                 self._hear_watchers()
                 self._save_reports()
             self._ended.wait(load_figures.PERIOD_S * 0.25)
