@@ -33,7 +33,7 @@ def test_all_five_acts_hold_and_ssi_top_shows_their_events(walk):
     walk.one.wait(PROMPT, BOOT_S)
     assert walk.lines(LEFT_OVER) == ["nothing else"]
     screen = walk.ok("runuser -u alice -- ssi-top --once | cat")
-    assert re.search(r"beta .*DOWN", screen) and re.search(r"demo-job.* 1 to 2", screen), screen
+    assert re.search(r"beta .*DOWN", screen) and re.search(r"demo-job .* from node 1 to 2", screen), screen
 
 
 @pytest.mark.exhaustive

@@ -69,7 +69,7 @@ def set_stage(walk: Walk, lines: list[str]) -> None:
         walk.ok(line)
     walk.ok("install -D -o alice -m 600 /root/.ssh/authorized_keys /home/alice/.ssh/authorized_keys")
     commands = [
-        f"new-session -d -s demo -x {_COLUMNS} -y {_LINES} ssi-top",
+        f"new-session -d -s demo -x {_COLUMNS} -y {_LINES} 'ssi-top -d 2'",
         "set status off",
         f"split-window -l {_LINES - _TOP_LINES - 1}",
         f"set-hook client-resized 'resize-pane -t {_TOP} -y 45%'",
