@@ -132,7 +132,8 @@ def _start_jobs(stage: Stage, command: str, count: int, total: int) -> dict[int,
 
 def _level_jobs(stage: Stage) -> str:
     cpus = os.cpu_count() or 1
-    count = cpus * len([stage.own, *stage.others[:2]])
+    loads, before = load_figures.read_last_loads(stage.root), moves.read_moves(stage.root)
+    count = cpus + sum(sorted(loads[node].cpus if node in loads else cpus for node in stage.others)[-2:])
     jobs = _start_jobs(stage, "demo-job", count, count)
     spread = sorted(set(jobs.values()))
     _require(len(spread) > 1, "the jobs have not spread")
@@ -143,7 +144,6 @@ def _level_jobs(stage: Stage) -> str:
     stage.type(f"pkill --node {free} -u {os.getuid()} -x demo-job")
     least_s = placement.read_loadlevel_settings(stage.root).migrate_after_s
     stage.explain(f"Node {free} is free. A job may move once it has run for {least_s} seconds.")
-    before = moves.read_moves(stage.root)
     move = stage.wait_for(
         lambda: next((one for one in moves.read_moves(stage.root) if one.pid in jobs and one not in before), None),
         "a move (journalctl -u openssi-leveller)",
@@ -174,7 +174,11 @@ def _lose_a_node(stage: Stage) -> str:
     server, can_move = cluster_view.acting_init_node(stage.root), failover_settings.uses_failover(stage.root)
     victim = server if can_move and server != stage.own else max(set(stage.others) - {server})
     if can_move and victim != server:
-        stage.explain("This node serves the root filesystem. To see that fail over, run ssi-demo 5 on another node.")
+        stage.explain(
+            "This node serves the root filesystem. To see that fail over, log in on another node and run ssi-demo 5."
+        )
+    if can_move:
+        stage.explain("Go on only if ssi-failover reports no problem: otherwise the whole cluster may stop.")
     counter = stage.start("demo-counter beats")
     _await_counting(stage, "beats", counter)
     name = configuration.load_cluster(stage.root).name_of(victim)
@@ -198,10 +202,11 @@ def _lose_a_node(stage: Stage) -> str:
 
 
 def _lack_a_victim(stage: Stage) -> list[str]:
-    is_spared = stage.others == [cluster_view.acting_init_node(stage.root)] and not failover_settings.uses_failover(
-        stage.root
-    )
-    return [f"onnode {stage.others[0]} ssi-demo 5"] if is_spared else []
+    if failover_settings.uses_failover(stage.root):
+        absent = set(configuration.load_cluster(stage.root).root_capable) - {stage.own, *stage.others}
+        return [f"power on node {format_ranges(sorted(absent))}"] if absent else []
+    server = cluster_view.acting_init_node(stage.root)
+    return [f"log in on node {server}, and run ssi-demo 5 there"] if stage.others == [server] else []
 
 
 ACTS = (

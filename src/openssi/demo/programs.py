@@ -20,6 +20,7 @@ def count_numbers() -> None:
             if host != (host := os.uname().nodename):
                 os.write(1, f"counter: on {host} from number {number}\n".encode())
             numbers.write(f"{number} {host}\n")
+            os.fsync(numbers.fileno())  # or other nodes would see it half a minute later
             if has_terminal:
                 os.write(1, f"{number} on {host}\r".encode())
             time.sleep(0.5)

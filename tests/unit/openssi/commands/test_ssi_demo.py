@@ -3,6 +3,8 @@
 import pytest
 from support.cluster.commands import run_command
 
+from openssi.cluster.ha import failover_settings
+
 
 @pytest.fixture
 def demo(cluster_tree, tmp_path, monkeypatch, capsys):
@@ -44,7 +46,11 @@ def test_an_act_without_its_package_is_skipped_with_the_lines_that_install_it(de
 def test_nobody_is_asked_to_pull_the_plug_of_the_only_server_of_the_root(demo, cluster_tree):
     (cluster_tree / "run/ssi/nodenum").write_text("2\n")
     status, text = demo("--unattended", "5")
-    assert status == 3 and "onnode 1 ssi-demo 5" in text and "Pull" not in text
+    assert status == 3 and "log in on node 1" in text and "Pull" not in text
+    (cluster_tree / failover_settings.SETTINGS).touch()
+    with (cluster_tree / "etc/clustertab").open("a") as table:
+        table.write("3\t10.0.0.3\t52:54:00:00:00:03\tP\t1\t-\n")
+    assert "It needs: power on node 3\n" in demo("--unattended", "5")[1]
 
 
 def test_bad_input_gets_one_line(demo, cluster_tree):
