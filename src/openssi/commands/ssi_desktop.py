@@ -122,6 +122,9 @@ def _disable(cluster: Cluster, options: argparse.Namespace) -> None:
         return
     serving = servers.list_servers(cluster)
     numbers = _find_nodes(cluster, options.target) & serving if options.target else serving
+    if options.target and not numbers:
+        print(f"nothing changes: no node of {printable(options.target)} serves desktops")
+        return
     if options.dry_run:
         _print_differences(cluster, servers.plan_disabling(cluster, numbers))
         return
@@ -166,7 +169,7 @@ def _describe_service(cluster: Cluster) -> list[str]:
     if not (serving := servers.list_servers(cluster)):
         return ["no node serves desktops (ssi-desktop enable NODES)"]
     return [
-        f"desktops: node {format_ranges(sorted(serving))}, at {cluster.settings.cvip} port {haproxy.PORT}",
+        f"desktops: node {format_ranges(sorted(serving))}, at {cluster.settings.cvip or 'the init node'} port {haproxy.PORT}",
         f"certificate: SHA-256 {certificate.read_fingerprint(cluster.root)}",
     ]
 

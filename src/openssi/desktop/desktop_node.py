@@ -58,7 +58,8 @@ class DesktopNode:
 
     def _report(self, datagrams: NodeDatagrams) -> None:
         ports = list_open_ports(self._cluster.content.node(self._number).ip, "tcp")
-        report = running.DesktopReport(Port("tcp", haproxy.XRDP_PORT) in ports, running.list_desktops(self._root))
+        serves, has_proxy = (Port("tcp", port) in ports for port in (haproxy.XRDP_PORT, haproxy.PORT))
+        report = running.DesktopReport(serves, running.list_desktops(self._root), has_proxy)
         self._reports[self._number] = report
         datagrams.send(running.encode_report(report))
 

@@ -36,10 +36,11 @@ class Desktop:
 
 @dataclass(frozen=True)
 class DesktopReport:
-    """What a node reports: whether its xrdp ``serves``, and its desktops."""
+    """What a node reports: whether its xrdp ``serves``, its desktops, and whether HAProxy listens there."""
 
     serves: bool
     desktops: tuple[Desktop, ...] = ()
+    has_proxy: bool = False
 
 
 def try_lock(descriptor: int) -> bool:
@@ -90,7 +91,7 @@ def _make_report(fields: Any) -> DesktopReport:
         desktops = (
             Desktop(str(one["user"]), int(one["last_input"]), bool(one["on_screen"])) for one in fields["desktops"]
         )
-        return DesktopReport(bool(fields["serves"]), tuple(desktops))
+        return DesktopReport(bool(fields["serves"]), tuple(desktops), bool(fields["has_proxy"]))
     except (KeyError, TypeError):
         raise ValueError("expected a report of desktops") from None
 

@@ -10,6 +10,7 @@ from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.membership import node_sets
 from openssi.core import files
 from openssi.core.errors import Error
+from openssi.cvip import port_weights
 from openssi.desktop import certificate, node_units, running, xrdp_settings
 
 XRDP_UNITS = ("xrdp.service", "xrdp-sesman.service")
@@ -95,7 +96,13 @@ def list_problems(cluster: Cluster) -> Iterator[str]:
     for name, text in xrdp_settings.plan_settings(cluster.root).items():
         if files.read_text_or_empty(cluster.root / name) != text:
             yield f"/{name} lacks the cluster's settings (ssi-desktop enable {min(servers)}; then restart xrdp)"
+    if cluster.settings.cvip is None:
+        yield f"/{configuration.SETTINGS} has no cvip any more (see README.CVIP)"
+    if servers <= set(port_weights.read_cvip_settings(cluster.root).drained):
+        yield "all nodes that serve are drained: nobody gets a new desktop (ssi-service undrain NODES)"
     reports = running.read_reports(cluster.root)
+    if (director := reports.get(cluster.init_node.number)) and not director.has_proxy:
+        yield f"HAProxy does not listen: nobody can connect (onnode init systemctl status {PROXY})"
     for number in sorted(servers & set(node_sets.living_nodes(cluster))):
         if number not in reports:
             yield f"node {number} has not reported its desktops (onall systemctl status {DAEMON})"

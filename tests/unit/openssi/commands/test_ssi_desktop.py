@@ -123,6 +123,18 @@ def test_status_lists_user_node_and_idle_time_and_what_is_wrong(desktop, cluster
     }
 
 
+def test_status_warns_when_nobody_can_get_a_desktop(desktop, cluster_tree):
+    desktop("enable", "1")
+    (cluster_tree / running.FILE).write_text(running.format_reports({1: running.DesktopReport(True, (), True)}))
+    assert desktop().err == ""
+    report(cluster_tree, n1=())
+    (cluster_tree / "cluster/etc/cvip.toml").write_text("drained = [1]\n")
+    assert [line.split(":")[1] for line in desktop().err.splitlines()] == [
+        " all nodes that serve are drained",
+        " HAProxy does not listen",
+    ]
+
+
 @pytest.mark.parametrize(
     ("words", "removed", "message"),
     [
