@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import io
 
-from rich.console import Console
 from rich.text import Text
+
+from openssi_build.console import make_console
 
 # rich's own template loads a font from the web.
 _TEMPLATE = """\
@@ -31,6 +32,7 @@ _TEMPLATE = """\
 
 def draw_screen(screen: str, columns: int) -> str:
     """Return the SVG of ``screen``: lines of text with SGR sequences."""
-    console = Console(record=True, width=columns, file=io.StringIO(), force_terminal=True)
+    console = make_console(columns)
+    console.record, console.file = True, io.StringIO()
     console.print(Text.from_ansi(screen.rstrip(), no_wrap=True, overflow="crop"))
     return console.export_svg(title="./inv demo", code_format=_TEMPLATE, unique_id="t")
