@@ -100,7 +100,7 @@ def test_a_terminal_boots_from_the_network_to_its_user_s_desktop(cluster, projec
 
 def test_two_nodes_show_a_greeter_each_with_its_own_logs(cluster):
     walk = cluster
-    question = r"lightdm stops on node 1.*: |screens: node 2-3"
+    question = r" stops on node 1.*: |screens: node 2-3"
     walk.one.send(f"{walk.steps['step-screens'][0]}\n")
     if "stops" in walk.one.wait(question, BOOT_S)[0]:
         walk.one.send("y\n")

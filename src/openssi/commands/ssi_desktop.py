@@ -148,7 +148,7 @@ def _set_screens(cluster: Cluster, options: argparse.Namespace) -> None:
                 print(f"~ {place} (a copy for each node)")
             return
         if stopped := screens.list_interrupted(cluster, numbers):
-            _confirm(options, f"lightdm stops on node {format_ranges(stopped)}, with any session on that screen")
+            _confirm(options, f"LightDM stops on node {format_ranges(stopped)}, with any session on that screen")
         screens.set_screens(cluster, numbers, print)
     print(_describe_screens(cluster) or "no node shows a greeter")
 

@@ -86,7 +86,9 @@ def _play(lab: Lab, say: Callable[[str], None], *, unattended: bool, is_shown: b
     ssh = ["ssh", "-F", str(ssh_access.write_ssh_config(lab.machines[1])), "node1"]
     line = f"clear; ssi-demo{' --unattended' if unattended else ''}; echo ssi-demo has ended with status $?."
     line += f" Enter leaves.; read; {_TMUX} kill-server" if is_shown else ""
-    run.run([*ssh, f"{_TMUX} send-keys -t {_DEMO} {shlex.quote(line)} Enter"], timeout=BOOT_S)
+    # By the console, so that it starts during the seconds of the first login.
+    lab.machines[1].output(f"{_TMUX} send-keys -t {_DEMO} {shlex.quote(line)} Enter", BOOT_S)
+    run.run([*ssh, "true"], timeout=BOOT_S)  # the others share its connection
     reading, writing = os.pipe()
     tail = run.start_program([*run.ENDING, *ssh, f"tail --follow --lines=+1 {_LOG}"], stdout=writing)
     os.close(writing)

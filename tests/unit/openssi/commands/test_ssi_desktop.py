@@ -175,7 +175,7 @@ def test_a_dry_run_shows_the_lines_and_changes_nothing(desktop, cluster_tree):
 
 def test_screens_get_their_own_state_and_no_session_ends_without_consent(desktop, cluster_tree):
     desktop.active = [1]
-    assert "lightdm stops on node 1, with any session on that screen (--yes" in desktop("screens", "2").err
+    assert "LightDM stops on node 1, with any session on that screen (--yes" in desktop("screens", "2").err
     assert desktop("screens", "2", "--yes").out.endswith("screens: node 2\n")
     assert (desktop.lines[0], desktop.lines[-1]) == (
         (1, "systemctl stop lightdm.service"),
