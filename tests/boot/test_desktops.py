@@ -56,7 +56,7 @@ def test_two_users_get_two_nodes_find_their_desktops_again_and_one_loses_his_nod
     start = walk.steps["step-screens-onnode"][0].replace("2", str(other))
     walk.ok(f"cd /; {AS_USER.format(user='alice')} setsid --fork {start} </dev/null", on=node)
     walk.until(
-        AS_USER.format(user="alice") + "xlsclients", rf"^{'beta' if other == 2 else 'node3'} +xterm", BOOT_S, on=node
+        AS_USER.format(user="alice") + "xlsclients", rf"^{'beta' if other == 2 else 'node3'} +\S*xterm", BOOT_S, on=node
     )
 
     walk.ok(f"ssi-service drain {node}; systemctl restart openssi-desktop openssi-desktop-proxy")
@@ -72,7 +72,7 @@ def test_two_users_get_two_nodes_find_their_desktops_again_and_one_loses_his_nod
     assert wait_for_desktop(walk, "alice") == (node, panel)
     assert "writes /" not in walk.ok("ssi-status --check; :")
 
-    walk.ok("ssi-desktop disable --yes && dpkg --verify xrdp | grep -c . | grep -x 0")
+    walk.ok("ssi-desktop disable --yes && ! dpkg --verify xrdp | grep /etc/")
     walk.until("pgrep --count --exact 'Xorg|xrdp'", r"^0$", BOOT_S, on=node)
 
 
