@@ -76,6 +76,11 @@ class InstalledMembers(Walk):
 
     def install_first_node(self, *, failover: bool = False) -> None:
         """Follow the guide on machine 1, with this answer to root ``failover``, and install openssi-failover, too."""
+        self.follow_guide(failover=failover)
+        self.install_failover()
+
+    def follow_guide(self, *, failover: bool = False) -> None:
+        """Make machine 1 the first node, with this answer to root ``failover``."""
         self.switch_on(1, "shared")
         self.one.wait(PROMPT, BOOT_S)
         self.give_address()
@@ -83,8 +88,11 @@ class InstalledMembers(Walk):
         self.pin_the_repository()
         self.upgrade()
         self.install(failover=failover)
-        self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
         self.restart()
+
+    def install_failover(self) -> None:
+        """Install openssi-failover."""
+        self.ok("apt-get install --yes --no-install-recommends openssi-failover 2>&1 | cat")
 
     def wait_for_boot_server(self, on: int = 1) -> None:
         """Wait until the init node answers a card: that asks for some seconds only, and the root may just have moved."""

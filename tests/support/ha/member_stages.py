@@ -7,10 +7,16 @@ from support.ha.installed_members import COMPILER, Members
 from support.machines.outside_client import CVIP, PEER, PEER_PORT
 
 
+def guide_node(members: Members) -> None:
+    """Node 1, as the install guide leaves it."""
+    make_disks(members.lab.directory, members.debian)
+    members.follow_guide()
+
+
 def first_node(members: Members) -> None:
     """Node 1, with openssi-failover installed."""
-    make_disks(members.lab.directory, members.debian)
-    members.install_first_node()
+    members.resume(guide_node)
+    members.install_failover()
 
 
 def two_nodes(members: Members) -> None:

@@ -259,7 +259,8 @@ def list_fenced_by_hand(cluster: Cluster, settings: FailoverSettings) -> list[No
 def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) -> dict[str, str]:
     """Return the configuration of the HA layer: text by path in the boot image. The key is not among it."""
     members = list_members(cluster, settings)
-    boards = {board.node for board in bmc.read_boards(cluster.root)} & {node.number for node in members}
+    numbers = {node.number for node in members}
+    boards = {board.node: board for board in bmc.read_boards(cluster.root) if board.node in numbers}
     reserved = [node for node in members if node.initnode and settings.reserve_disk]
     words = {"cluster": cluster, "settings": settings, "members": members, "boards": boards, "reserved": reserved}
     words["pair"] = settings.is_pair(members)
