@@ -1,13 +1,15 @@
 """The management boards that switch the power of nodes: /cluster/etc/failover-power, with a line for each node.
 
-``NODE ipmi ADDRESS[:PORT] USER PASSWORD``, ``NODE redfish URL USER PASSWORD`` or ``NODE command PROGRAM``; root alone may read it.
+``NODE ipmi ADDRESS[:PORT] USER PASSWORD``, ``NODE redfish URL USER PASSWORD`` or ``NODE command PROGRAM``, then
+``power-s=SECONDS`` and ``answer-s=SECONDS`` if wanted; root alone may read it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
 
 from openssi.cluster.remote import parallel_commands
@@ -22,20 +24,48 @@ _PROGRAMS = {"ipmi": "/usr/bin/ipmitool", "redfish": "/usr/bin/curl"}
 _WORDS = {"ipmi": "ADDRESS USER PASSWORD", "redfish": "URL USER PASSWORD", "command": "PROGRAM"}
 _BY_ADDRESS = re.compile(r"(https?://)?(\d{1,3}\.){3}\d{1,3}(:\d+)?(/|$)")
 _COMMENT = r"(?m)(?P<free>^[ \t]*#.*|[ \t]#[ \t].*)"
+POWER_S, ANSWER_S = 60, {"ipmi": 2, "redfish": 20, "command": 60}  # the defaults of the agent
+_LONGEST_S = {"power-s": 3600, "answer-s": 600}
+# The answers that one question or order takes: an IPMI session has a dozen, Redfish may search the system or redirect.
+_ANSWERS = {"ipmi": 12, "redfish": 2, "command": 1}
+_SPARE_S = 20  # for the agent's pauses, on a busy node
 
 
 @dataclass(frozen=True)
 class Board:
-    """The management board of a ``node``: its ``kind``, and the words that follow in the file."""
+    """The management board of a ``node``: its ``kind``, the words that follow in the file, and the timeouts that it sets."""
 
     node: int
     kind: str
     words: tuple[str, ...]
+    power_s: int | None = None
+    answer_s: int | None = None
 
     @property
     def line(self) -> str:
         """The line of the file."""
-        return " ".join([str(self.node), self.kind, *self.words]) + "\n"
+        timeouts = {"power-s": self.power_s, "answer-s": self.answer_s}
+        settings = [f"{name}={seconds}" for name, seconds in timeouts.items() if seconds]
+        return " ".join([str(self.node), self.kind, *self.words, *settings]) + "\n"
+
+    @property
+    def status_timeout_s(self) -> int:
+        """The time after which the agent's ``status`` counts as hung: it asks twice."""
+        return self._two_requests_s + _SPARE_S
+
+    @property
+    def switch_timeout_s(self) -> int:
+        """The same for ``off``, ``on`` and Pacemaker's ``reboot``: an order and a question may begin just before power-s ends."""
+        return self.status_timeout_s + (self.power_s or POWER_S) + self._two_requests_s
+
+    @property
+    def cycle_timeout_s(self) -> int:
+        """The same for ``fence_power reboot NODE``, which also waits for a late power-off, and for the power-on."""
+        return 3 * self.switch_timeout_s
+
+    @property
+    def _two_requests_s(self) -> int:
+        return 2 * _ANSWERS[self.kind] * (self.answer_s or ANSWER_S[self.kind])
 
 
 def read_boards(root: Path) -> list[Board]:
@@ -49,28 +79,47 @@ def read_boards(root: Path) -> list[Board]:
     for at, text in enumerate(edited_files.read_edited_text(path, _COMMENT).split("\n"), 1):
         if not text.strip() or text.lstrip().startswith("#"):
             continue
-        number, kind, *words = [*text.split(), ""][: max(2, len(text.split()))]
-        count = len(_WORDS.get(kind, "").split())
-        if words[count:] and words[count].startswith("#"):  # only here: a password may begin with it
-            del words[count:]
-        if kind not in _WORDS or len(words) != count:
-            forms = ", ".join(f"{name} {more}" for name, more in _WORDS.items())
-            raise Error(f"{path}:{at}: expected the number of a node, and one of: {forms}")
-        if not number.isdecimal() or int(number) in boards:
-            raise Error(f"{path}:{at}: {number}: expected the number of a node, once each")
-        if kind in _PROGRAMS and not _BY_ADDRESS.match(words[0]):
-            raise Error(
-                f"{path}:{at}: {words[0]}: expected an IPv4 address: host names cannot be resolved while the root filesystem is down"
-            )
-        if kind == "command" and not words[0].startswith("/"):
-            raise Error(f"{path}:{at}: {words[0]}: expected an absolute path")
-        # Without a scheme, curl would send the password unencrypted.
-        if kind in _PROGRAMS and words[0].startswith("http") != (kind == "redfish"):
-            raise Error(
-                f"{path}:{at}: {words[0]}: expected {'https://ADDRESS/…' if kind == 'redfish' else 'ADDRESS[:PORT]'}"
-            )
-        boards[int(number)] = Board(int(number), kind, tuple(words))
+        board = _parse_board(text.split(), f"{path}:{at}")
+        if board.node in boards:
+            raise Error(f"{path}:{at}: {board.node}: expected the number of a node, once each")
+        boards[board.node] = board
     return [boards[number] for number in sorted(boards)]
+
+
+def _parse_board(fields: Sequence[str], where: str) -> Board:
+    number, kind, *rest = fields if fields[1:] else [*fields, ""]
+    count = len(_WORDS.get(kind, "").split())
+    if kind not in _WORDS or len(rest) < count:
+        forms = ", ".join(f"{name} {more}" for name, more in _WORDS.items())
+        raise Error(f"{where}: expected the number of a node, and one of: {forms}")
+    if not (number.isascii() and number.isdecimal()):
+        raise Error(f"{where}: {number}: expected the number of a node, once each")
+    if kind in _PROGRAMS and not _BY_ADDRESS.match(rest[0]):
+        raise Error(
+            f"{where}: {rest[0]}: expected an IPv4 address: host names cannot be resolved while the root filesystem is down"
+        )
+    if kind == "command" and not rest[0].startswith("/"):
+        raise Error(f"{where}: {rest[0]}: expected an absolute path")
+    if kind == "ipmi" and "/" in rest[0]:
+        raise Error(f"{where}: {rest[0]}: expected ADDRESS[:PORT]")
+    # A comment begins only here: a password may begin with its sign.
+    timeouts = _parse_timeouts(takewhile(lambda word: not word.startswith("#"), rest[count:]), kind, where)
+    return Board(int(number), kind, tuple(rest[:count]), timeouts.get("power-s"), timeouts.get("answer-s"))
+
+
+def _parse_timeouts(words: Iterable[str], kind: str, where: str) -> dict[str, int]:
+    timeouts: dict[str, int] = {}
+    for word in words:
+        name, _, value = word.partition("=")
+        if name not in _LONGEST_S:  # not shown: it may be the rest of a password
+            raise Error(
+                f"{where}: expected only power-s=SECONDS and answer-s=SECONDS after {_WORDS[kind]}",
+                hint="no field can contain a space",
+            )
+        if name in timeouts or not re.fullmatch("[1-9][0-9]{0,3}", value) or int(value) > _LONGEST_S[name]:
+            raise Error(f"{where}: {word}: expected {name}=SECONDS once, a whole number from 1 to {_LONGEST_S[name]}")
+        timeouts[name] = int(value)
+    return timeouts
 
 
 def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
@@ -81,10 +130,11 @@ def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
     for board in boards:
         others = [number for number in members if number != board.node]
         for answer in parallel_commands.run_on_nodes(
-            others, [AGENT, "status", str(board.node)], timeout=run.PATIENCE_S
+            others, [AGENT, "status", str(board.node)], timeout=max(run.PATIENCE_S, board.status_timeout_s)
         ):
             if answer.status != 0:
-                text = answer.output.decode(errors="replace").strip() or f"no answer of {board.kind} {board.words[0]}"
+                text = answer.output.decode(errors="replace").strip().removeprefix(f"fence_power: node {board.node}: ")
+                text = text or f"no answer of {board.kind} {board.words[0]}"
                 raise Error(
                     f"node {answer.number}: cannot control the power of node {board.node}: {text}",
                     hint="see ha-fencing in the manual",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 from support.cluster import clusters
@@ -50,7 +51,13 @@ def test_each_line_names_a_board_and_the_program_that_switches_it(tmp_path: Path
         ("\n1 ilo 10.9.0.1 admin secret\n", ":2: expected"),
         ("1 ipmi board1 admin secret\n", "board1: expected an IPv4 address"),
         ("1 redfish https://board1/redfish/v1/Systems/1 admin secret\n", "expected an IPv4 address"),
-        ("1 redfish 10.9.0.1/redfish/v1/Systems/1 admin secret\n", "expected https://"),
+        ("1 ipmi 10.9.0.1 admin two words\n", r"^(?!.*words).*:1: expected only power-s=SECONDS and answer-s="),
+        ("1 command /a power=60\n", "expected only power-s=SECONDS and answer-s=SECONDS after PROGRAM"),
+        ("1 command /a power-s=60s\n", "power-s=60s: expected power-s=SECONDS once, a whole number from 1 to 3600"),
+        ("1 command /a power-s = 60\n", "power-s: expected power-s=SECONDS"),
+        ("1 command /a answer-s=0\n", "answer-s=0: expected"),
+        ("1 command /a answer-s=20000\n", "from 1 to 600"),
+        ("1 command /a answer-s=2 answer-s=3\n", "answer-s=3: expected answer-s=SECONDS once"),
         ("1 ipmi https://10.9.0.1 admin secret\n", r"expected ADDRESS\[:PORT"),
         ("1 command switch\n", ":1: switch: expected an absolute path"),
         ("earth command /bin/switch\n", "earth: expected the number"),
@@ -61,6 +68,26 @@ def test_a_wrong_line_is_named(tmp_path: Path, text: str, says: str) -> None:
     write_boards(tmp_path, text)
     with pytest.raises(Error, match=says):
         bmc.read_boards(tmp_path)
+
+
+def test_timeouts_follow_the_password_whatever_that_looks_like(tmp_path: Path) -> None:
+    write_boards(tmp_path, "1 redfish 10.9.0.1 admin power-s=5 answer-s=30 power-s=90 # answer-s=1\n")
+    (board,) = bmc.read_boards(tmp_path)
+    assert board == Board(1, "redfish", ("10.9.0.1", "admin", "power-s=5"), power_s=90, answer_s=30)
+    assert board.line == "1 redfish 10.9.0.1 admin power-s=5 power-s=90 answer-s=30\n"
+
+
+def test_pacemaker_waits_longer_than_the_agent_of_each_node(tmp_path: Path) -> None:
+    root = clusters.make_members(tmp_path).root
+    write_boards(root, "1 ipmi 10.9.0.1 admin secret\n2 redfish 10.9.0.2 admin secret power-s=900 answer-s=100\n")
+    settings = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
+    texts = failover_settings.engine_files(configuration.load_cluster(root), settings, HA_DATA / "templates")
+    cib = ElementTree.fromstring(texts["etc/failover.cib"])  # noqa: S314 - of our own template
+    for number, status, switch in ((1, "68s", "176s"), (2, "420s", "1720s")):
+        (agent,) = cib.iterfind(f".//primitive[@id='power-{number}']")
+        values = {pair.get("name"): pair.get("value") for pair in agent.iter("nvpair")}
+        assert {values[f"pcmk_{action}_timeout"] for action in ("reboot", "off", "on")} == {switch}
+        assert {op.get("name"): op.get("timeout") for op in agent.iter("op")} == {"start": status, "monitor": status}
 
 
 def test_a_list_that_users_can_read_is_refused(tmp_path: Path) -> None:
