@@ -57,12 +57,14 @@ def write_texts(root: Path, texts: Mapping[str, str]) -> None:
         files.write_if_changed(path, text.encode(errors="surrogateescape"), mode=mode)
 
 
-def run_where_up(cluster: Cluster, numbers: Iterable[int], line: str) -> None:
-    """Run the shell ``line`` on those of the nodes that are up; Error for the first on which it fails."""
+def run_where_up(cluster: Cluster, numbers: Iterable[int], line: str, *, saved: bool = True) -> None:
+    """Run the shell ``line`` on those of the nodes that are up; Error for the first on which it fails.
+
+    Its hint tells whether the command has ``saved`` its settings by then.
+    """
     living = set(numbers) & set(node_sets.living_nodes(cluster))
     for result in parallel_commands.run_on_nodes(living, ["sh", "-ec", line], timeout=run.PATIENCE_S):
         if result.status != 0:
             reason = " ".join(result.output.decode(errors="replace").split()) or f"exit status {result.status}"
-            raise Error(
-                f"node {result.number}: {reason}", hint="the settings are saved: fix that, and repeat the command"
-            )
+            settings = "the settings are saved" if saved else "the settings are unchanged"
+            raise Error(f"node {result.number}: {reason}", hint=f"{settings}: fix that, and repeat the command")

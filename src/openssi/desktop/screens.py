@@ -66,7 +66,7 @@ def list_interrupted(cluster: Cluster, numbers: Collection[int]) -> list[int]:
 def set_screens(cluster: Cluster, numbers: Collection[int], say: Callable[[str], None]) -> None:
     """Let exactly ``numbers`` show a greeter; Error as plan_screens(), or if a node fails."""
     plan_screens(cluster, numbers)
-    node_units.run_where_up(cluster, list_interrupted(cluster, numbers), f"systemctl stop {UNIT}")
+    node_units.run_where_up(cluster, list_interrupted(cluster, numbers), f"systemctl stop {UNIT}", saved=False)
     if numbers and (places := list_shared_state(cluster.root)):
         splitting.split_service_state(cluster.root, UNIT, places, say)
     with configuration.lock_cluster(cluster.root):

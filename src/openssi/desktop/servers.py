@@ -58,7 +58,7 @@ def enable_servers(cluster: Cluster, numbers: Collection[int]) -> None:
     with configuration.lock_cluster(cluster.root):
         texts = plan_enabling(cluster, numbers)
         if not is_enabled(cluster):  # Debian has started one on the init node, at HAProxy's port
-            node_units.run_where_up(cluster, everybody, _STOP_XRDP)
+            node_units.run_where_up(cluster, everybody, _STOP_XRDP, saved=False)
         if xrdp_settings.CERTIFICATE in texts[xrdp_settings.XRDP]:
             certificate.make_certificate(cluster)
         node_units.write_texts(cluster.root, texts)
@@ -82,9 +82,10 @@ def disable_servers(cluster: Cluster, numbers: Collection[int]) -> None:
     everybody = node_sets.living_nodes(cluster)
     with configuration.lock_cluster(cluster.root):
         texts = plan_disabling(cluster, numbers)
-        node_units.run_where_up(cluster, numbers, f"{_STOP_XRDP}; {_END_DESKTOPS}")
+        node_units.run_where_up(cluster, numbers, f"{_STOP_XRDP}; {_END_DESKTOPS}", saved=False)
         if xrdp_settings.XRDP in texts:
-            node_units.run_where_up(cluster, everybody, f"systemctl stop {PROXY} {DAEMON}; rm -f /{running.FILE}")
+            stop = f"systemctl stop {PROXY} {DAEMON}; rm -f /{running.FILE}"
+            node_units.run_where_up(cluster, everybody, stop, saved=False)
         node_units.write_texts(cluster.root, texts)
     node_units.run_where_up(cluster, everybody, node_units.RELOAD)
 

@@ -186,3 +186,28 @@ def test_screens_get_their_own_state_and_no_session_ends_without_consent(desktop
     assert desktop("screens", "1").out == "screens: node 1-2\n"
     assert desktop("screens", "--off", "--yes").out == "no node shows a greeter\n"
     assert services.load_services(cluster_tree)["lightdm.service"].scope == "none"
+
+
+@pytest.mark.parametrize(
+    ("before", "words", "failing", "settings"),
+    [
+        ("status", "enable 2", "stop xrdp", "unchanged"),
+        ("status", "enable 2", "start xrdp", "saved"),
+        ("enable 2", "disable --yes", "stop xrdp", "unchanged"),
+        ("enable 2", "disable --yes", "stop openssi-desktop", "unchanged"),
+        ("status", "screens 2 --yes", "stop lightdm", "unchanged"),
+        ("status", "screens 2 --yes", "start lightdm", "saved"),
+    ],
+)
+def test_a_failure_on_a_node_tells_whether_the_settings_were_written(
+    desktop, cluster_tree, monkeypatch, before, words, failing, settings
+):
+    desktop(*before.split())
+    rules = services.load_services(cluster_tree)
+    monkeypatch.setattr(
+        parallel_commands,
+        "run_on_nodes",
+        lambda numbers, argv, **_: [NodeResult(number, int(failing in argv[-1]), b"") for number in numbers],
+    )
+    assert f"exit status 1 (the settings are {settings}: fix that" in desktop(*words.split()).err
+    assert (services.load_services(cluster_tree) == rules) == (settings == "unchanged")
