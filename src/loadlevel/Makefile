@@ -1,7 +1,7 @@
 # The library, into OUT. Programs with AddressSanitizer that is linked dynamically refuse to start when another library comes before
 # theirs, unless its name has "libasan.so" in it; those with it linked statically refuse to start when a mapped file has such a name.
 # So programs load it by a link: the first look at the link's name, the others at that of the file.
-# It is small and loaded by every program: two segments, no start files, no constructor. Its loops must not become calls of the C library.
+# It is small and loaded by every program: two segments, no start files. Its loops must not become calls of the C library.
 OUT ?= .
 LIBRARY = $(OUT)/loadlevel.so
 

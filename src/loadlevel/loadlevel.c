@@ -4,12 +4,14 @@
  * program should run; for another node /usr/bin/onnode is executed in its place. If anything is wrong, the program runs here.
  * Calls come from children of vfork(), which share their parent's memory, from signal handlers and from threads with small stacks:
  * so there is no malloc(), no stream, and no write but to the stack, and little of that. In a child of fork() each function of the
- * C library costs page faults: a program that stays gets by without any. See README.loadlevel. */
+ * C library costs page faults: a program that stays gets by without any, unless a later library, such as snoopy, stands before the
+ * same functions. See README.loadlevel. */
 #define _GNU_SOURCE
 #include <alloca.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <gnu/lib-names.h>
 #include <limits.h>
 #include <link.h>
 #include <spawn.h>
@@ -37,7 +39,6 @@
 #define PUBLIC __attribute__((visibility("default")))
 
 typedef char *const *list;
-typedef int searcher(const char *, list, list);
 typedef int spawner(pid_t *, const char *, const posix_spawn_file_actions_t *, const posix_spawnattr_t *, list, list);
 
 /* KERNEL(name, up to five arguments) is a system call; it returns minus the number of an error. */
@@ -387,6 +388,44 @@ static list set_command(const char *file, list argv, list env, char *node, char 
     return there;
 }
 
+/* The functions that execute a file; each that passes on environ is followed by its relative that takes an environment. */
+enum function { EXECV, EXECVE, EXECVP, EXECVPE, FEXECVE, EXECVEAT, FUNCTIONS };
+static const char names[FUNCTIONS][9] = {"execv", "execve", "execvp", "execvpe", "fexecve", "execveat"};
+
+/* Their next definitions. All are null if those are the C library's: then system calls do the same for less. */
+static void *next_functions[FUNCTIONS];
+static int has_looked;
+
+/* False if ``library`` surely defines none of them, by the Bloom filter with which the dynamic linker begins its own search. */
+static int may_define_any(const struct link_map *library) {
+    const ElfW(Dyn) *entry = library->l_ld;
+    while (entry->d_tag != DT_GNU_HASH)
+        if (entry++->d_tag == DT_NULL) return 1;
+    ElfW(Addr) address = entry->d_un.d_ptr; /* not relocated where the section is read-only */
+    const struct {
+        Elf32_Word buckets, first_symbol, words, shift;
+        ElfW(Addr) filter[];
+    } *table = (void *)(address < library->l_addr ? address + library->l_addr : address);
+    for (int i = 0; i < FUNCTIONS; i++) {
+        Elf32_Word hash = 5381, bits = __ELF_NATIVE_CLASS;
+        for (const char *at = names[i]; *at; at++) hash = hash * 33 + *at;
+        ElfW(Addr) word = table->filter[hash / bits & (table->words - 1)];
+        if ((word >> hash % bits) & (word >> (hash >> table->shift) % bits) & 1) return 1;
+    }
+    return 0;
+}
+
+/* At the program's start, since dlsym() takes a lock and may free memory. Most programs are spared its microseconds. */
+static __attribute__((constructor, noinline)) void find_next_functions(void) {
+    const struct link_map *library = _r_debug.r_map;
+    int needed = 0;
+    while (library && library->l_ld != _DYNAMIC) library = library->l_next;
+    while (!needed && library && (library = library->l_next) && !equal(last_part(library->l_name), LIBC_SO))
+        needed = may_define_any(library);
+    for (int i = 0; needed && i < FUNCTIONS; i++) next_functions[i] = dlsym(RTLD_NEXT, names[i]);
+    has_looked = 1;
+}
+
 /* The words of execveat(). */
 struct opened {
     int directory;
@@ -403,31 +442,44 @@ static __attribute__((noinline)) int execute_from_path(const char *file, list ar
         rest = join_path(rest, file, path, sizeof path);
         if (!*path || KERNEL(execve, path, argv, env) != -ENOENT) break;
     }
-    return ((searcher *)dlsym(RTLD_NEXT, "execvpe"))(file, argv, env);
+    return ((typeof(execvpe) *)dlsym(RTLD_NEXT, "execvpe"))(file, argv, env);
 }
 
-static int execute(const char *file, int search, const struct opened *opened, list argv, list env) {
-    struct message message = {ASK_EXEC, ""};
-    int tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens);
-    if (tokens >= 0) return_token(tokens, KERNEL(getpid));
-    char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
-    if (place) env = set_mark(env, marked);
-    /* returns if there is no onnode */
-    if (place == THERE) KERNEL(execve, ONNODE, set_command(file, argv, env, message.node, there), env);
+/* Do what the next definition of ``function`` does; ``opened`` is for fexecve() and execveat(). */
+static int pass_on(enum function function, const char *file, const struct opened *opened, list argv, list env) {
+    if (!has_looked) find_next_functions(); /* called by a constructor that comes before ours */
+    void *next = next_functions[function];
+    if (next && function == EXECVEAT) return ((typeof(execveat) *)next)(opened->directory, opened->path, argv, env, opened->flags);
+    if (next && function == FEXECVE) return ((typeof(fexecve) *)next)(opened->directory, argv, env);
+    if (next && (function == EXECV || function == EXECVP)) return ((typeof(execv) *)next)(file, argv);
+    if (next) return ((typeof(execve) *)next)(file, argv, env);
     if (opened) return (int)syscall(SYS_execveat, opened->directory, opened->path, argv, env, opened->flags);
-    if (search) return execute_from_path(file, argv, env);
+    if (function == EXECVP || function == EXECVPE) return execute_from_path(file, argv, env);
     int error = -KERNEL(execve, file, argv, env);
     errno = error;
     return -1;
 }
 
-PUBLIC int execve(const char *path, list argv, list env) { return execute(path, 0, 0, argv, env); }
-PUBLIC int execv(const char *path, list argv) { return execute(path, 0, 0, argv, environ); }
-PUBLIC int execvp(const char *file, list argv) { return execute(file, 1, 0, argv, environ); }
-PUBLIC int execvpe(const char *file, list argv, list env) { return execute(file, 1, 0, argv, env); }
+static int execute(enum function function, const char *file, const struct opened *opened, list argv, list env) {
+    struct message message = {ASK_EXEC, ""};
+    int search = function == EXECVP || function == EXECVPE;
+    int tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens);
+    if (tokens >= 0) return_token(tokens, KERNEL(getpid));
+    char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];
+    if (place) env = set_mark(env, marked);
+    if (place && (function == EXECV || function == EXECVP)) function++;
+    /* returns if there is no onnode */
+    if (place == THERE) pass_on(EXECVE, ONNODE, 0, set_command(file, argv, env, message.node, there), env);
+    return pass_on(function, file, opened, argv, env);
+}
+
+PUBLIC int execve(const char *path, list argv, list env) { return execute(EXECVE, path, 0, argv, env); }
+PUBLIC int execv(const char *path, list argv) { return execute(EXECV, path, 0, argv, environ); }
+PUBLIC int execvp(const char *file, list argv) { return execute(EXECVP, file, 0, argv, environ); }
+PUBLIC int execvpe(const char *file, list argv, list env) { return execute(EXECVPE, file, 0, argv, env); }
 
 /* /proc has the name of an open file or directory; a deleted one is not found, and runs here. */
-PUBLIC int execveat(int directory, const char *path, list argv, list env, int flags) {
+static int execute_opened(enum function function, int directory, const char *path, list argv, list env, int flags) {
     char link[32], name[PATH_BYTES] = "";
     const struct opened opened = {directory, path, flags};
     ssize_t length = 0;
@@ -435,9 +487,12 @@ PUBLIC int execveat(int directory, const char *path, list argv, list env, int fl
     if (*path != '/' && directory != AT_FDCWD) length = readlink(link, name, sizeof name - 1);
     if (length >= 0 && length + strlen(path) + 2 < sizeof name)
         snprintf(name + length, sizeof name - length, "%s%s", length && *path ? "/" : "", path);
-    return execute(name, 0, &opened, argv, env);
+    return execute(function, name, &opened, argv, env);
 }
-PUBLIC int fexecve(int file, list argv, list env) { return execveat(file, "", argv, env, AT_EMPTY_PATH); }
+PUBLIC int execveat(int directory, const char *path, list argv, list env, int flags) {
+    return execute_opened(EXECVEAT, directory, path, argv, env, flags);
+}
+PUBLIC int fexecve(int file, list argv, list env) { return execute_opened(FEXECVE, file, "", argv, env, AT_EMPTY_PATH); }
 
 /* The words of execl() and its relatives, up to the null pointer; execle() has the environment behind it. */
 #define COLLECT(argv, first, rest) \
@@ -454,18 +509,18 @@ PUBLIC int fexecve(int file, list argv, list env) { return execveat(file, "", ar
 PUBLIC int execl(const char *path, const char *first, ...) {
     COLLECT(argv, first, rest)
     va_end(rest);
-    return execute(path, 0, 0, argv, environ);
+    return execute(EXECV, path, 0, argv, environ);
 }
 PUBLIC int execlp(const char *file, const char *first, ...) {
     COLLECT(argv, first, rest)
     va_end(rest);
-    return execute(file, 1, 0, argv, environ);
+    return execute(EXECVP, file, 0, argv, environ);
 }
 PUBLIC int execle(const char *path, const char *first, ...) {
     COLLECT(argv, first, rest)
     list env = va_arg(rest, list);
     va_end(rest);
-    return execute(path, 0, 0, argv, env);
+    return execute(EXECVE, path, 0, argv, env);
 }
 
 static int spawn(int search, pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions,
@@ -474,7 +529,7 @@ static int spawn(int search, pid_t *pid, const char *file, const posix_spawn_fil
     pid_t own;
     int saved = errno, tokens = -1, place = choose_place(file, search, argv, env, &message, &tokens), failed = 1;
     errno = saved;
-    static spawner *_Atomic found[2]; /* the one write beside the stack: whoever does it writes the same */
+    static spawner *_Atomic found[2]; /* whoever writes it writes the same */
     if (!found[search]) found[search] = dlsym(RTLD_NEXT, search ? "posix_spawnp" : "posix_spawn");
     spawner *next = found[search];
     char *marked[place ? count(env) + 2 : 1], *there[place == THERE ? count(argv) + 4 : 1];

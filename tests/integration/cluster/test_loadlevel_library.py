@@ -56,8 +56,7 @@ def _run_beside_others(*words: str | Path) -> bytes:
 
 
 def test_a_program_that_is_not_levelled_needs_no_larger_stack(library: Path, tmp_path: Path) -> None:
-    program = tmp_path / "small_stack"
-    run.run(["cc", "-o", program, _PROGRAMS / "small_stack.c"], timeout=PATIENCE_S)
+    program = _compile("small_stack", tmp_path)
     table = "mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && touch /run/openssi-loadlevel/+bash-ll"
     script = f'{table} && LD_PRELOAD="$0" exec "$1"'
     assert _run_beside_others("sh", "-c", script, library, program) == b"reported\n"
@@ -117,3 +116,59 @@ def test_a_caller_keeps_its_lock_on_a_program_that_stays(library: Path, tmp_path
     )
     levelled = ["env", f"LD_PRELOAD={library}", "OPENSSI_LOADLEVEL=1"]
     assert b"POSIX" in _run_beside_others(*levelled, sys.executable, "-c", script, job)
+
+
+def _compile(name: str, directory: Path, *options: str) -> Path:
+    """Return the program or library that is built from the C file ``name``."""
+    run.run(["cc", *options, "-o", directory / name, _PROGRAMS / f"{name}.c"], timeout=PATIENCE_S)
+    return directory / name
+
+
+def _build_logger(directory: Path, *options: str) -> Path:
+    return _compile("exec_logger", directory, "-shared", "-fPIC", *options)
+
+
+@pytest.mark.parametrize("hashes", ["gnu", "sysv"])
+def test_another_preloaded_library_sees_each_call_once_in_either_order(
+    library: Path, tmp_path: Path, hashes: str
+) -> None:
+    logger, program = _build_logger(tmp_path, f"-Wl,--hash-style={hashes}"), _compile("exec_each", tmp_path)
+    functions = ["execv", "execve", "execvp", "execvpe", "fexecve", "execveat", "posix_spawn", "posix_spawnp"]
+    for order in f"{library} {logger}", f"{logger} {library}", f"{library} libm.so.6 {logger}":
+        logged = run.output([program, *functions], env={"LD_PRELOAD": order})
+        assert logged.decode().splitlines() == [f"{name} printenv" for name in functions], order
+
+
+def test_a_later_library_gets_the_nearest_function_that_can_take_the_call(library: Path, tmp_path: Path) -> None:
+    preloaded, program = ["env", f"LD_PRELOAD={library} {_build_logger(tmp_path)}"], _compile("exec_each", tmp_path)
+    assert run.output([*preloaded, program, "execl", "execle", "execlp"]).split()[::2] == [
+        b"execv",
+        b"execve",
+        b"execvp",
+    ]
+    # The mark changes, which needs a function that takes an environment.
+    logged = _run_beside_others(*preloaded, "OPENSSI_LOADLEVEL=0", program, "execv", "execvp")
+    assert logged == b"execve printenv\n1\nexecvpe printenv\n1\n"
+
+
+def test_a_later_library_sees_a_call_from_a_constructor(library: Path, tmp_path: Path) -> None:
+    order = f"{library} {_build_logger(tmp_path, '-DEARLY')}"
+    assert run.output(["false"], env={"LD_PRELOAD": order}) == b"execve early\n"
+
+
+def test_a_later_library_sees_a_program_leave(library: Path, tmp_path: Path) -> None:
+    table = "mount -t tmpfs tmpfs /run && mkdir /run/openssi-loadlevel && cd /run/openssi-loadlevel"
+    script = (
+        "import os, socket; daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); daemon.bind('socket');"
+        "open('=' + os.readlink('/proc/self/ns/net'), 'x');"
+        "os.fork() or (daemon.close(), os.execv('/usr/bin/true', ['true'])); daemon.sendto(b'2', daemon.recvfrom(64)[1]); os.wait()"
+    )
+    levelled = [
+        "env",
+        f"LD_PRELOAD={library} {_build_logger(tmp_path)}",
+        "OPENSSI_LOADLEVEL=1",
+        sys.executable,
+        "-c",
+        script,
+    ]
+    assert _run_beside_others("sh", "-c", f'{table} && exec "$@"', "sh", *levelled).startswith(b"execve onnode\n")
