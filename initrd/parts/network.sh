@@ -9,6 +9,7 @@ bring_interconnect_up() {
         find_interfaces
     done
     failures=0
+    [ -z "$ssi_bridge" ] || [ -z "$ssi_ip" ] || make_bridge
     mac=$(cat "/sys/class/net/$interface/address")
     mkdir -p /run/ssi
     echo "$mac" >/run/ssi/interconnect
@@ -20,7 +21,7 @@ bring_interconnect_up() {
 take_interconnect_down() {
     ip -4 addr flush dev "$interface"
     for name in $made_links; do ip link del "$name"; done
-    made_links=
+    made_links='' bridge_port=''
 }
 
 # Wait for an interface with one of the node's MAC addresses, or for any if the entry has none.
@@ -282,9 +283,10 @@ add_routes() {
     done
 }
 
-# A VLAN's MTU is at most that of the interface below it.
+# A VLAN's MTU is at most that of the interface below it. A bridge follows its port.
 set_mtu() {
-    for name in "${interface%".$ssi_vlan"}" "$interface"; do
+    below=${bridge_port:-$interface}
+    for name in "${below%".$ssi_vlan"}" "$below"; do
         [ "$(cat "/sys/class/net/$name/mtu")" = "$1" ] || ip link set "$name" mtu "$1" 2>/dev/null ||
             complain "$name: the NIC or its driver refuses an MTU of $1"
     done

@@ -10,6 +10,7 @@ read_parameters() {
         ssi.server=*) ssi_server=$value ;;
         ssi.vlan=*) ssi_vlan=$value ;;
         ssi.bond=*) ssi_bond=$value ;;
+        ssi.bridge=*) ssi_bridge=$value ;;
         ssi.mtu=*) ssi_mtu=$value ;;
         ssi.route=*.*.*.*/*,*.*.*.*) ssi_routes="$ssi_routes ${value%%,*} ${value#*,}" ;;
         ssi.route=*) complain "$word: expected a network and its router, such as 10.2.0.0/16,10.1.0.9" ;;
@@ -26,7 +27,7 @@ read_parameters() {
         ssi.*) complain "$word: no such parameter, see mkinitrd(8)" ;;
         ip=* | nfsroot=* | netroot=* | root=* | vlan=* | bond=* | bridge=* | team=* | ifname=* | bootdev=* | \
             boot=* | break | break=* | blacklist=* | rd.*)
-            say "$word: not for this initrd, which has ssi.ip=, ssi.server=, ssi.vlan=, ssi.bond=, ssi.mac= and ssi.root=: see mkinitrd(8)"
+            say "$word: not for this initrd, which has ssi.ip=, ssi.server=, ssi.vlan=, ssi.bond=, ssi.bridge=, ssi.mac= and ssi.root=: see mkinitrd(8)"
             ;;
         esac
     done

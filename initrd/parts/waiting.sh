@@ -20,10 +20,10 @@ wait_to_be_added() {
         [ $((tries % 60)) != 0 ] || { say "$mac still waiting to be added ($server has no $entry)"; ask_dhcp; }
         sleep 2
     done
-    old_links="$ssi_vlan $ssi_bond ${ssi_bond:+$bootif}"
+    old_links="$ssi_vlan $ssi_bond ${ssi_bond:+$bootif} ${ssi_ip:+$ssi_bridge}"
     read_parameters "$(cat /tmp/entry)"
     say "added as node $ssi_node"
-    if [ "$ssi_vlan $ssi_bond ${ssi_bond:+$bootif}" != "$old_links" ]; then
+    if [ "$ssi_vlan $ssi_bond ${ssi_bond:+$bootif} ${ssi_ip:+$ssi_bridge}" != "$old_links" ]; then
         take_interconnect_down
         bring_interconnect_up
     fi

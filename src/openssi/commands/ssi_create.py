@@ -7,10 +7,8 @@ import json
 import os
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 
-from openssi.cluster.boot.bonded_nodes import require_unbonded_members
 from openssi.cluster.boot.root_disk_boot import require_own_network
 from openssi.cluster.checks import preflight
 from openssi.cluster.config import clustertab, configuration, interfaces
@@ -128,8 +126,6 @@ def _require_same_engine(root: Path, complete: CheckedAnswers) -> None:
     ):
         if not same:
             raise Error(f"{option}: cannot change while root failover is enabled", hint=failover_settings.OFF_HINT)
-    settings = replace(cluster.settings, kernel_arguments=complete.kernel_arguments)
-    require_unbonded_members(replace(cluster, settings=settings))
 
 
 def _given(options: argparse.Namespace) -> Answers:

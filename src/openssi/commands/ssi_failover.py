@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from openssi.cluster.boot import bonded_nodes, localboot, root_disk_boot
+from openssi.cluster.boot import localboot, root_disk_boot
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.failover import drbd, drbd_metadata, enable, failover_state, failover_update, fence_trial
@@ -251,7 +251,6 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
 def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
     if present is None:
         cluster.require_root_failover("on")
-        bonded_nodes.require_unbonded_interface(cluster)
         if failover_settings.is_member(cluster.root):
             raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
     settings = present or FailoverSettings(enable.find_root_device())

@@ -26,6 +26,7 @@ PROGRAM = ROOT / "node/failover/usr/lib/openssi/exclude-card"
 def test_the_cards_of_the_boot_image_are_excluded(tmp_path: Path, more: dict[str, str], excluded: list[str]) -> None:
     cards = {"eth0": "0a", "eth1": "0b", "eth2": "0c", "tun0": ""}
     texts = {f"sys/class/net/{card}/address": mac for card, mac in cards.items()}
+    texts |= {f"sys/class/net/{card}/device": "" for card in cards}
     texts |= {"run/ssi/nodenum": "1", "etc/clustertab": "1 10.0.0.1 0a P 1 -\n2 10.0.0.2 0d P 0 -"}
     for name, text in {**texts, "run/ssi/interconnect": "0a", **more}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)

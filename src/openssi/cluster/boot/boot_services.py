@@ -62,7 +62,6 @@ def compare_boot_server(cluster: Cluster, settings: KernelSettings | None = None
 
 
 def _plan(cluster: Cluster, images: Sequence[KernelImage], settings: KernelSettings) -> TftpPlan:
-    bonded_nodes.require_unbonded_members(cluster, settings)
     network = derived_files.boot_network(cluster)
     return tftp_tree.plan_tftp_tree(
         replace(network, arguments=f"{network.arguments} {settings.all.arguments}".strip()),

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from openssi.cluster.boot import kernel_choice
+from openssi.cluster.boot import bonded_nodes, kernel_choice
 from openssi.cluster.boot.root_disk_boot import has_own_network
 from openssi.cluster.config import configuration, fstab, plain_tables
 from openssi.cluster.config.clustertab import Node
@@ -52,7 +52,7 @@ def grub_configuration(cluster: Cluster, node: Node, images: Sequence[KernelImag
     network = derived_files.boot_network(cluster)
     choice = kernel_choice.read_kernel_settings(cluster.root).of(node.number)
     own = f"{node_kernel_arguments(node, network)} ssi.mac={node.mac}"
-    words = f"{own} {network.arguments} {choice.arguments}".strip()
+    words = f"{own} {network.arguments} {bonded_nodes.read_device_arguments(cluster, node)}".strip()
     lines = ["# Written by OpenSSI; changes are lost.", "set timeout=2", "set default=0"]
     console = find_serial_console(words)
     if console:

@@ -17,7 +17,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from openssi.cluster.config import clustertab
-from openssi.cluster.config.bond_argument import find_bond_mode
+from openssi.cluster.config.bond_argument import list_link_drivers
 from openssi.cluster.config.clustertab import Node
 from openssi.core import config, files
 from openssi.core.errors import Error
@@ -113,7 +113,7 @@ def check_new_arguments(text: str) -> str:
         # An empty value cancels an earlier one.
         if allowed and value and not (value.isdecimal() and int(value) in allowed):
             raise ValueError(f"kernel argument '{word}': expected a number from {allowed[0]} to {allowed[-1]}")
-    find_bond_mode(text)
+    list_link_drivers(text)
     return text
 
 

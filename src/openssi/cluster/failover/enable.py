@@ -13,8 +13,8 @@ import shutil
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from openssi.cluster.boot import kernel_choice, root_disk_boot
-from openssi.cluster.config import configuration, fstab, interfaces, plain_tables, services
+from openssi.cluster.boot import bonded_nodes, kernel_choice, root_disk_boot
+from openssi.cluster.config import configuration, fstab, interfaces, link_stack, plain_tables, services
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.config.fstab import FstabEntry
@@ -216,6 +216,7 @@ def write_configuration(
     """Write the settings, the layer, the key and the lists from which mkinitrd makes the members' image; the caller holds the lock."""
     changes = [
         *_image_changes(cluster.root, drivers),
+        *bonded_nodes.interconnect_changes(cluster, Path(CONFIGURATION, "modules.d/interconnect")),
         FileChange(str(LAYER), _pack_layer(cluster, settings)),
         *_root_changes(cluster.root, settings, moved),
         FileChange(
@@ -318,7 +319,8 @@ def keep_card(cluster: Cluster) -> None:
     is unmounted.
     """
     if card := interfaces.find_card_on(cluster.interconnect):
-        files.write_file(cluster.root / "run/ssi/networking", f"EXCLUDE_INTERFACES={card.name}\n")
+        names = " ".join(link_stack.list_link_names(cluster.root, card.name))
+        files.write_file(cluster.root / "run/ssi/networking", f"EXCLUDE_INTERFACES={names}\n")
 
 
 def finish_removal(root: Path) -> None:

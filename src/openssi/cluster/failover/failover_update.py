@@ -53,7 +53,7 @@ def plan_failover_update(
 
     With ``new_copies`` the caller prepares the copies of ``settings`` before it applies the change.
     """
-    bonded_nodes.require_unbonded(cluster, filter(settings.is_candidate, cluster.nodes))
+    bonded_nodes.require_ha_interconnect(cluster, filter(settings.is_candidate, cluster.nodes))
     enable.require_shared_boot(cluster.root)
     for text, remedy in failover_settings.list_missing_devices(cluster, settings):
         raise Error(text, hint=remedy)
@@ -105,7 +105,7 @@ def plan_table_change(cluster: Cluster, nodes: Sequence[Node], warn: Say, *, dry
     if settings is None:
         return None
     joining = [node for node in nodes if node not in cluster.nodes and settings.is_candidate(node)]
-    bonded_nodes.require_unbonded(cluster, joining)
+    bonded_nodes.require_ha_interconnect(cluster, joining)
     before, after = (set(_list_rights(table, settings)) for table in (cluster.nodes, nodes))
     if before == after:
         return None

@@ -9,7 +9,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from openssi.cluster.config import clustertab, configuration, fstab, services
+from openssi.cluster.config import clustertab, configuration, fstab, link_stack, services
 from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster, ClusterSettings
 from openssi.cluster.etc import derived_files
@@ -160,7 +160,9 @@ def _clustertab_text(root: Path, answers: CheckedAnswers) -> str:
             hint="run ssi-create --undo first",
         )
     bootdev = old[answers.number].bootdev if old else None
-    node = Node(answers.number, answers.nic.ip, answers.nic.mac, answers.protocol, initnode=True, bootdev=bootdev)
+    # A bond or a bridge may have an address that no NIC has.
+    macs = ",".join(link_stack.list_port_macs(root, answers.nic.name)) or answers.nic.mac
+    node = Node(answers.number, answers.nic.ip, macs, answers.protocol, initnode=True, bootdev=bootdev)
     text = clustertab.put_node_line(text, node)
     clustertab.parse_clustertab(text, f"/{configuration.TABLE}")
     return text
