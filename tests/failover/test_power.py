@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from support.cluster import package_chroot
 from support.ha import lost_server
-from support.ha.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
+from support.ha.management_board import PASSWORD, USER, started_board, started_redfish_board
 from support.tools import needs
 from support.waiting import eventually
 
@@ -22,7 +22,7 @@ from openssi_build.upstream import chroot
 
 pytestmark = pytest.mark.boot
 
-BOARDS = {"ipmi": (started_board, "10.0.2.2:{}"), "redfish": (started_redfish_board, f"https://10.0.2.2:{{}}{SYSTEM}")}
+BOARDS = {"ipmi": (started_board, "10.0.2.2:{}"), "redfish": (started_redfish_board, "10.0.2.2:{}")}
 
 
 @pytest.mark.parametrize("kind", BOARDS)
@@ -49,4 +49,7 @@ def test_a_node_that_hangs_is_switched_off_and_another_one_takes_the_root_over(
             assert eventually(partial(lambda: boards[machine.name].orders), "an order")[0] == "off"
 
         _, written = lost_server.lose_the_server(members, hang)
+        eventually(
+            lambda: any("on" in board.orders for board in boards.values()), "the power-on, which outlives the agent"
+        )
     lost_server.check_root(disk, written)

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 from support.cluster import package_chroot
+from support.ha import fence_agent
+from support.ha.fence_agent import AGENT
 from support.ha.management_board import PASSWORD, SYSTEM, USER, started_board, started_redfish_board
-from support.tools import HA_RUNTIME, ROOT, needs
+from support.tools import ROOT, needs
 
+from openssi.core import files
 from openssi_build.upstream.chroot import Chroot
 
-AGENT = HA_RUNTIME / "usr/sbin/fence_power"
 TRIAL = "usr/lib/openssi/beside-busybox"
 
 
@@ -22,7 +24,7 @@ def debian(root: Path, cache: Path) -> Iterator[Chroot]:
     """A Debian with the boards' programs, and the agent."""
     needs("mmdebstrap")
     with Chroot(package_chroot.machine_base(root, cache)) as session:
-        session.copy_in(AGENT, "/fence_power")
+        fence_agent.install(session)
         (session.path / TRIAL).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / "node/failover" / TRIAL, session.path / TRIAL)
         yield session
@@ -30,7 +32,7 @@ def debian(root: Path, cache: Path) -> Iterator[Chroot]:
 
 def switch(debian: Chroot, *words: str, options: str = "") -> tuple[int, str]:
     """Run the agent in busybox's shell, as the engine does; return its status and output."""
-    status, out, _ = debian.status(["busybox", "sh", "/fence_power", *words], input=options.encode(), network=True)
+    status, out, _ = debian.status(["busybox", "sh", AGENT, *words], input=options.encode(), network=True)
     return status, out.decode()
 
 
@@ -49,13 +51,13 @@ def test_a_node_is_switched_off_by_ipmi(debian: Chroot) -> None:
         expect_switching(debian, f"1 command /bin/false\n2 ipmi 127.0.0.1:{board.port} {USER} {PASSWORD}\n")
         for on in (False, True):  # one that is off, for repair perhaps, stays so
             board.set_power(on)
-            assert switch(debian, options="action=reboot\nnode=2\n") == (0, "")
-        assert board.orders == ["off", "off", "off", "on"]
+            assert fence_agent.fence(debian) == (0, "")
+        assert board.orders == ["off", "off", "on"]
 
 
 @pytest.mark.parametrize(("password", "end"), [("secret", ""), ('sec"re\\t', "/")])
 def test_a_node_is_switched_off_by_redfish(debian: Chroot, password: str, end: str) -> None:
-    with started_redfish_board(debian, f"redfish{len(end)}", password) as board:
+    with started_redfish_board(debian, f"redfish{len(end)}", password, prompt=True) as board:
         expect_switching(debian, f"2 redfish https://127.0.0.1:{board.port}{SYSTEM}{end} {USER} {password}\n")
         assert board.orders == ["off"]
 
@@ -73,9 +75,58 @@ def test_a_node_that_cannot_be_switched_on_again_is_fenced_and_named(debian: Chr
     program.write_text("#!/bin/sh\ncase $1 in status) cat /power ;; off) echo off >/power ;; on) exit 1 ;; esac\n")
     program.chmod(0o755)
     (debian.path / "power").write_text("on\n")
-    (debian.path / "etc/failover.power").write_text("2 command /switch\n")
-    status, _, errors = debian.status(["busybox", "sh", "/fence_power", "reboot", "2"])
-    assert status == 0 and b"node 2: stays off" in errors
+    (debian.path / "etc/failover.power").write_text("2 command /switch power-s=1\n")
+    status, _, errors = debian.status(["busybox", "sh", AGENT, "reboot", "2"])
+    assert (status, errors) == (0, b"fence_power: node 2: stays off: /switch on: exit status 1\n")
+    (debian.path / "power").write_text("on\n")
+    assert fence_agent.fence(debian) == (0, "<2>failover: node 2 stays off: /switch on: exit status 1\n")
+
+
+def write_command(debian: Chroot, cases: str, line: str = "2 command /switch\n") -> None:
+    """List a command for node 2, which is on; ``cases`` come before those of a switch that works."""
+    usual = 'status) cat /power ;; *) echo "$1" >/power ;;'
+    files.write_file(debian.path / "switch", f"#!/bin/sh\ncase $1 in {cases} {usual} esac\n", mode=0o755)
+    (debian.path / "power").write_text("on\n")
+    (debian.path / "etc/failover.power").write_text(line)
+
+
+def test_pacemaker_does_not_wait_for_the_power_on(debian: Chroot) -> None:
+    write_command(debian, "on) until [ -e /answered ]; do sleep 0.1; done; echo on >/power ;;")
+    script = f"""said=$(printf 'action=reboot\\nnode=2\\n' | busybox sh {AGENT} 2>&1); echo $? $said $(cat /power); : >/answered"""
+    assert debian.output(["sh", "-c", f"{{ {script}; }} 9>&1 | cat"]) == b"0 off\n"
+    assert (debian.path / "power").read_text() == "on\n"
+
+
+def test_a_node_that_goes_off_too_late_is_not_fenced_but_powered_on_again(debian: Chroot) -> None:
+    write_command(debian, "off) ;; on) echo on | tee /power >/ordered ;;", "2 command /switch power-s=3\n")
+    script = f"printf 'action=reboot\\nnode=2\\n' | busybox sh {AGENT} 2>&1; echo $?; echo off >/power"
+    said = debian.output(["sh", "-c", f"{{ {script}; }} 9>&1 | cat"])
+    assert said == b"fence_power: node 2: not powered off: its BMC still reports on after 3 s (power-s)\n1\n"
+    assert (debian.path / "ordered").exists()
+
+
+@pytest.mark.parametrize(
+    ("cases", "says"),
+    [
+        ("status) echo no outlet 2 >&2; exit 3 ;;", "/switch status: no outlet 2; exit status 3"),
+        ("status) echo off >&2 ;;", "/switch status: expected on or off, got ''"),
+        ("status) echo Outlet 2:; echo off ;;", "/switch status: expected on or off, got 'Outlet 2: off'"),
+        ("status) sleep 3600 ;;", "/switch status: no answer (answer-s=3)"),
+    ],
+)
+def test_the_cause_of_a_commands_failure_is_printed(debian: Chroot, cases: str, says: str) -> None:
+    write_command(debian, cases, "2 command /switch answer-s=3\n")
+    status, _, errors = debian.status(["busybox", "sh", AGENT, "reboot", "2"])
+    assert (status, errors.decode().splitlines()[-1]) == (1, f"fence_power: node 2: {says}")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("shell", [["sh"], ["busybox", "sh"]])
+def test_the_list_is_read_as_an_editor_has_saved_it(debian: Chroot, shell: list[str], encoding: str) -> None:
+    write_command(debian, "")
+    text = "02\tcommand /switch power-s=5 # rack 1\r\n3 command /switch"
+    (debian.path / "etc/failover.power").write_text(text, encoding)
+    assert [debian.output([*shell, AGENT, "status", number]) for number in "23"] == [b"on\n", b"on\n"]
 
 
 @pytest.mark.parametrize(
@@ -83,6 +134,8 @@ def test_a_node_that_cannot_be_switched_on_again_is_fenced_and_named(debian: Chr
     [
         ('#!/bin/sh\n[ "$*" = "status 2" ] && ip link >/dev/null && echo ON | tr A-Z a-z\n', True),
         ("#!/bin/sh\necho on 7>/run/lock/switch 8>/var/lock/switch 9>/var/run/switch 2>/var/log/switch\n", True),
+        ("#!/bin/sh\n/usr/bin/curl --version >/dev/null && /sbin/blkid -V >/dev/null && echo on\n", True),
+        ("#!/bin/sh\n# /usr/bin/curl\n/usr/bin/cur[l] --version >/dev/null && echo on\n", False),
         ("#!/bin/bash\necho on\n", False),
         ("#!/bin/sh\nperl -le 'print q(on)'\n", False),
         ("#!/bin/sh\n. /etc/os-release; echo on\n", False),
@@ -95,6 +148,6 @@ def test_a_command_that_needs_the_root_fails_its_trial_on_the_root(debian: Chroo
     boards.parent.mkdir(parents=True, exist_ok=True)
     boards.write_text("2 command /switch\n")
     (debian.path / "etc/failover.power").unlink(missing_ok=True)
-    status, output, errors = debian.status(["sh", "/fence_power", "status", "2"])
+    status, output, errors = debian.status(["sh", AGENT, "status", "2"])
     assert (status, output) == ((0, b"on\n") if works else (1, b"")), errors
     assert works or b"busybox's commands alone" in errors

@@ -9,6 +9,7 @@ import contextlib
 import json
 import socket
 import sys
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -17,7 +18,7 @@ from threading import Event, Thread
 
 import bcrypt
 
-from openssi.core import run
+from openssi.core import files, run
 from openssi_build.upstream.chroot import Chroot
 from support.servers import listening
 from support.tools import ROOT
@@ -44,11 +45,15 @@ mc_enable 0x20
 
 @dataclass
 class SimulatedBoard:
-    """A board on ``port`` of the loopback, whose files are in ``directory``; ``switch_off`` ends its machine."""
+    """A board on ``port`` of the loopback, whose files are in ``directory``; ``switch_off`` ends its machine.
+
+    One of IPMI ignores an "on" for ``deaf_s`` seconds after an "off".
+    """
 
     port: int
     directory: Path
     switch_off: Callable[[], None] = lambda: None
+    deaf_s: float = 0
 
     @property
     def orders(self) -> list[str]:
@@ -56,18 +61,26 @@ class SimulatedBoard:
         path = self.directory / "orders"
         return [("off", "on")[int(line)] for line in path.read_text().split()] if path.exists() else []
 
+    @property
+    def is_on(self) -> bool:
+        """Whether the board says that its machine is on."""
+        return (self.directory / "power").read_text() == "1"
+
     def set_power(self, on: bool) -> None:
         """Let the board say that its machine is on, or off."""
-        (self.directory / "power").write_text(str(int(on)))
+        files.write_file(self.directory / "power", str(int(on)), durable=False)
 
     def obey(self, ended: Event) -> None:
         """Carry out orders until ``ended``."""
-        done = 0
+        done, hears_at = 0, 0.0
         while not ended.wait(0.05):
             for order in self.orders[done:]:
                 if order == "off":
                     self.switch_off()
-                self.set_power(order == "on")
+                    self.set_power(False)
+                    hears_at = time.monotonic() + self.deaf_s
+                elif time.monotonic() >= hears_at:
+                    self.set_power(True)
                 done += 1
 
 
@@ -104,11 +117,17 @@ def started_board(debian: Chroot, name: str) -> Iterator[SimulatedBoard]:
 
 
 @contextlib.contextmanager
-def started_redfish_board(debian: Chroot, name: str, password: str = PASSWORD) -> Iterator[SimulatedBoard]:
-    """Run the board ``name`` of a machine that is on until the block ends; it has SYSTEM, by HTTPS with a certificate of its own."""
+def started_redfish_board(
+    debian: Chroot, name: str, password: str = PASSWORD, *, prompt: bool = False
+) -> Iterator[SimulatedBoard]:
+    """Run the board ``name`` of a machine that is on until the block ends; it has SYSTEM, by HTTPS with a certificate of its own.
+
+    The power changes after 1 to 11 s, by chance; if ``prompt``, at once.
+    """
     inside = f"/boards/{name}"
     board = SimulatedBoard(0, debian.path / inside.lstrip("/"))
     board.directory.mkdir(parents=True)
+    board.set_power(True)
     make = f"cd {inside} && openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=board -keyout key -out certificate"
     assert debian.status(["sh", "-c", make])[0] == 0
 
@@ -121,6 +140,7 @@ def started_redfish_board(debian: Chroot, name: str, password: str = PASSWORD) -
                 on = system["power_state"] == "On"
                 if not on:
                     board.switch_off()
+                board.set_power(on)
                 with (board.directory / "orders").open("a") as orders:
                     print(int(on), file=orders)
             self.send_response(204)
@@ -142,7 +162,8 @@ def started_redfish_board(debian: Chroot, name: str, password: str = PASSWORD) -
             "SUSHY_EMULATOR_FAKE_SYSTEMS": [system],
             "EXTERNAL_NOTIFICATION_URL": f"http://127.0.0.1:{server.server_port}",
         }
-        settings.write_text("".join(f"{key} = {value!r}\n" for key, value in values.items()))
+        no_delay = "import random\nrandom.randint = lambda *_: 0\n" if prompt else ""  # it has no setting for that
+        settings.write_text(no_delay + "".join(f"{key} = {value!r}\n" for key, value in values.items()))
         Thread(target=server.serve_forever).start()
         try:
             with listening(command, "Running on https", board.directory / "log") as board.port:

@@ -274,7 +274,7 @@ def list_programs(root: Path, settings: FailoverSettings) -> list[str]:
     """Return the further programs that the HA layer needs with these settings."""
     boards = bmc.read_boards(root)
     return [
-        *bmc.list_board_programs(boards),
+        *bmc.list_board_programs(boards, root),
         *iscsi.list_login_programs(root),
         *(_WITNESS_PROGRAMS if settings.witness_host else []),
         *(["/usr/bin/sg_persist"] if settings.reserve_disk else []),

@@ -7,15 +7,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
 
+from openssi.cluster.ha import named_programs
 from openssi.cluster.remote import parallel_commands
 from openssi.core import run
 from openssi.core.errors import Error
 from openssi.core.text import edited_files
+from openssi.initrd.formats import elf
 
 BOARDS = Path("cluster/etc/failover-power")
 IN_IMAGE = "etc/failover.power"
@@ -146,6 +148,25 @@ def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
                 )
 
 
-def list_board_programs(boards: Iterable[Board]) -> list[str]:
-    """Return the programs that switch ``boards``, for the memory of the members."""
-    return sorted({_PROGRAMS[board.kind] for board in boards if board.kind in _PROGRAMS})
+def list_board_programs(boards: Iterable[Board], root: Path | None = None) -> list[str]:
+    """Return the programs that switch ``boards``, for the memory of the members; with ``root``, also those that commands name.
+
+    Error if other users cannot read one of those. One that is not installed is left out: a script may only look for it.
+    """
+    boards = list(boards)
+    programs = {_PROGRAMS[board.kind] for board in boards if board.kind in _PROGRAMS}
+    commands = {board.words[0] for board in boards if board.kind == "command"}
+    if root:
+        programs.update(path for command in sorted(commands) for path in _list_named(root, command, commands))
+    return sorted(programs)
+
+
+def _list_named(root: Path, command: str, commands: set[str]) -> Iterator[str]:
+    """Yield the programs that ``command`` names, but for the ``commands``: those are packed with the passwords."""
+    script = root / command.lstrip("/")
+    content = script.read_bytes() if script.is_file() else b""
+    if not content.startswith(elf.MAGIC):
+        for path in sorted(named_programs.find_named_programs(named_programs.strip_comments(content)) - commands):
+            if (root / path.lstrip("/")).is_file():
+                named_programs.require_public_program(root, script, path)
+                yield path

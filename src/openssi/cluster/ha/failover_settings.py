@@ -282,7 +282,7 @@ def _format_layer_settings(cluster: Cluster, settings: FailoverSettings, members
     fixed = [
         *(cluster.service_address, settings.served_device, settings.token_ms, settings.watchdog_s),
         *(settings.witness_host, settings.reserve_disk),
-        *bmc.list_board_programs(bmc.read_boards(cluster.root)),
+        *bmc.list_board_programs(bmc.read_boards(cluster.root), cluster.root),
         *(path.read_text() for path in sorted(templates.glob("*.j2"))),
     ]
     patience = 3 * settings.token_ms // 1000 + 5  # seconds until a node knows that it is cut off

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import re
-import stat
 from pathlib import Path
 
+from openssi.cluster.ha import named_programs
 from openssi.core.errors import Error
 from openssi.core.text import edited_files
 from openssi.initrd.hooks import check_hook_syntax
 
 LOGIN = Path("cluster/etc/failover-login")
 IN_IMAGE = "etc/failover.login"  # the hook failover runs it before the engine
-_PROGRAM = re.compile(r"(?<![\w/])/(?:usr/(?:local/)?s?|s)bin/[\w.+-]+")
 _FILE = re.compile(r"(>\s*['\"]?)?(?<![\w/])(/(?:cluster|etc|home|lib|opt|root|srv|usr|var)/[\w./+-]+)")
-_QUOTED_OR_COMMENT = re.compile(r"""('[^']*'|"(?:\\[\s\S]|[^"\\])*"|\\.)|(?<!\S)#.*""")
 
 
 def read_login_script(root: Path) -> bytes:
@@ -34,17 +32,13 @@ def list_login_programs(root: Path) -> list[str]:
     Error if other users cannot read one of them: the boot image would show it to all. Also for modprobe.
     """
     script = _read_commands(root)
-    paths = set(_PROGRAM.findall(script))
+    paths = named_programs.find_named_programs(script)
     if re.search(r"(?<![\w/.-])iscsistart\b", script):
         paths.add("/usr/sbin/iscsistart")
     if any(path.endswith("/iscsistart") for path in paths):
         paths.add("/usr/sbin/iscsid")
     for path in sorted(paths):
-        if (program := root / path.lstrip("/")).exists() and not _is_public_file(root, program.resolve()):
-            raise Error(
-                f"{root / LOGIN}: {path}: expected a file that all users can read, as they can the boot image that would have it",
-                hint=f"move its passwords into {LOGIN.name}, and install it with mode 755 in /usr/local/sbin",
-            )
+        named_programs.require_public_program(root, root / LOGIN, path)
         if path.endswith("/modprobe"):
             raise Error(
                 f"{root / LOGIN}: {path}: expected modprobe without a path: only busybox's reads the tables of the boot image",
@@ -65,13 +59,4 @@ def list_login_warnings(root: Path) -> list[str]:
 
 
 def _read_commands(root: Path) -> str:
-    return _QUOTED_OR_COMMENT.sub(r"\1", read_login_script(root).decode(errors="replace"))
-
-
-def _is_public_file(root: Path, path: Path) -> bool:
-    above = [directory for directory in path.parents if root in directory.parents]
-    return (
-        path.is_file()
-        and bool(path.stat().st_mode & stat.S_IROTH)
-        and all(d.stat().st_mode & stat.S_IXOTH for d in above)
-    )
+    return named_programs.strip_comments(read_login_script(root))

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 from support.cluster import clusters
-from support.tools import HA_DATA
+from support.tools import HA_DATA, HA_RUNTIME
 
 from openssi.cluster.config import configuration
 from openssi.cluster.failover import enable
 from openssi.cluster.ha import bmc, failover_settings
 from openssi.cluster.ha.bmc import Board
 from openssi.cluster.ha.failover_settings import FailoverSettings
+from openssi.cluster.remote import parallel_commands
+from openssi.cluster.remote.remote_commands import NodeResult
 from openssi.core import files
 from openssi.core.errors import Error
 from openssi.initrd.formats import codecs
@@ -82,12 +85,38 @@ def test_pacemaker_waits_longer_than_the_agent_of_each_node(tmp_path: Path) -> N
     write_boards(root, "1 ipmi 10.9.0.1 admin secret\n2 redfish 10.9.0.2 admin secret power-s=900 answer-s=100\n")
     settings = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
     texts = failover_settings.engine_files(configuration.load_cluster(root), settings, HA_DATA / "templates")
-    cib = ElementTree.fromstring(texts["etc/failover.cib"])  # noqa: S314 - of our own template
+    cib = ElementTree.fromstring(texts["etc/failover.cib"])
     for number, status, switch in ((1, "68s", "176s"), (2, "420s", "1720s")):
         (agent,) = cib.iterfind(f".//primitive[@id='power-{number}']")
         values = {pair.get("name"): pair.get("value") for pair in agent.iter("nvpair")}
         assert {values[f"pcmk_{action}_timeout"] for action in ("reboot", "off", "on")} == {switch}
         assert {op.get("name"): op.get("timeout") for op in agent.iter("op")} == {"start": status, "monitor": status}
+
+
+def test_the_agent_has_the_same_default_timeouts() -> None:
+    agent = (HA_RUNTIME / "usr/sbin/fence_power").read_text()
+    assert {kind: int(seconds) for kind, seconds in re.findall(r"(\w+):\*\) answer_s=(\d+)", agent)} == bmc.ANSWER_S
+    assert re.findall(r"power_s=(\d+)", agent) == [str(bmc.POWER_S)]
+
+
+def test_the_check_prints_the_agents_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    said = b"fence_power: node 2: ipmi 10.9.0.2: wrong password for user admin\n"
+    monkeypatch.setattr(parallel_commands, "run_on_nodes", lambda *_, **__: [NodeResult(1, 1, said)])
+    with pytest.raises(Error, match=r"^node 1: cannot control the power of node 2: ipmi 10\.9\.0\.2: wrong password"):
+        bmc.check_boards([1, 2], [Board(2, "ipmi", ("10.9.0.2", "admin", "secret"))])
+
+
+def test_the_programs_that_a_command_names_go_into_the_runtime_unless_they_are_secret(tmp_path: Path) -> None:
+    script = "#!/bin/sh\n# /usr/bin/ssh\n/usr/bin/snmpset || /usr/bin/absent || echo usage: /usr/bin/switch\n"
+    (tmp_path / "usr/bin").mkdir(parents=True)
+    for name, text, mode in (("switch", script, 0o700), ("ssh", "", 0o755), ("snmpset", "", 0o755)):
+        files.write_file(tmp_path / "usr/bin" / name, text, mode=mode)
+    write_boards(tmp_path, "2 command /usr/bin/switch\n")
+    settings = FailoverSettings("UUID=0e57fc0c-4b1d-4a49-9e6f-5f6b4d4c6f0a", (3,))
+    assert enable.list_programs(tmp_path, settings) == ["/usr/bin/snmpset"]
+    (tmp_path / "usr/bin/snmpset").chmod(0o700)
+    with pytest.raises(Error, match="switch: /usr/bin/snmpset: expected a file that all users can read"):
+        enable.list_programs(tmp_path, settings)
 
 
 def test_a_list_that_users_can_read_is_refused(tmp_path: Path) -> None:
