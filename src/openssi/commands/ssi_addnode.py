@@ -89,7 +89,7 @@ def main(argv: Sequence[str], name: str = "ssi-addnode") -> int:
     node = nodes.add_node(root, request, print)
     print(f"node {node.number} ({request.nodename}) is in the cluster: {node.mac} boots as {node.ip}")
     if node.initnode:
-        for line in failover_members.list_next_steps(node):
+        for line in failover_members.list_steps_for(root, node):
             print(line)
     return 0
 

@@ -107,7 +107,7 @@ def _change(cluster: Cluster, options: argparse.Namespace) -> int:
         print_warning(line)
     for line in _list_machine_warnings(cluster, node.number) if changed.mac != node.mac else ():
         print_warning(line)
-    for line in failover_members.list_next_steps(changed) if changed.initnode and not node.initnode else ():
+    for line in failover_members.list_steps_for(root, changed) if changed.initnode and not node.initnode else ():
         print(line)
     return 0
 

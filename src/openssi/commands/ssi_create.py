@@ -15,7 +15,7 @@ from openssi.cluster.config import clustertab, configuration, interfaces
 from openssi.cluster.config.interfaces import Interface
 from openssi.cluster.etc import blocks
 from openssi.cluster.etc.journal import Journal
-from openssi.cluster.ha import failover_settings
+from openssi.cluster.ha import failover_members, failover_settings
 from openssi.cluster.provision import answers, dry_runs, first_node, first_node_plan
 from openssi.cluster.provision.answers import Answers, CheckedAnswers
 from openssi.commands import root_directory
@@ -262,6 +262,8 @@ def _make(root: Path, complete: CheckedAnswers) -> int:
     print(
         f"This machine is node {complete.number} of {complete.clustername}. Reboot it{when}; then add nodes: ssi-addnode"
     )
+    if complete.failover and not failover_settings.uses_failover(root):
+        print(*failover_members.list_enabling_steps(configuration.load_cluster(root)), sep="\n")
     return 0
 
 

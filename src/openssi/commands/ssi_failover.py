@@ -6,13 +6,26 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
 
-from openssi.cluster.boot import localboot, root_disk_boot
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
-from openssi.cluster.failover import drbd, drbd_metadata, enable, failover_state, failover_update, fence_trial
-from openssi.cluster.ha import failover_members, failover_settings, moved_filesystems, pacemaker, qdevice, quorum
+from openssi.cluster.failover import (
+    drbd,
+    drbd_metadata,
+    drill_report,
+    enable,
+    failover_state,
+    failover_update,
+    fence_trial,
+    setup,
+    setup_plan,
+    switching,
+)
+from openssi.cluster.ha import failover_members, failover_settings, pacemaker, quorum
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.cluster.membership import node_sets
 from openssi.cluster.remote import remote_commands
@@ -37,6 +50,13 @@ def _parser() -> Parser:
         asks=True,
     )
     parser.add_argument(
+        "--boot",
+        metavar="NODE:DEVICE",
+        action="append",
+        default=[],
+        help="with on, for each HA node: an empty disk, or a partition, that it is to boot from; the roles follow from who sees the root",
+    )
+    parser.add_argument(
         "--witness",
         metavar="NODE",
         action="append",
@@ -52,8 +72,19 @@ def _parser() -> Parser:
         metavar="[POINT=]NODE:DISK[:METADATA]",
         action="append",
         default=[],
-        help="with on, twice: the two DRBD replicas of the root filesystem, or of the one on POINT; "
-        "later, once: a replacement disk",
+        help="with on: a DRBD replica of the root filesystem, or of the one on POINT; "
+        "with --boot, that of the first node's root is implied; later: a replacement disk",
+    )
+    parser.add_argument("--token-ms", metavar="MS", type=int, help="with on: Corosync's token timeout (default: 2300)")
+    parser.add_argument("--watchdog-s", metavar="S", type=int, help="with on: the watchdog's timeout (default: 5)")
+    drills = parser.add_mutually_exclusive_group()
+    drills.add_argument(
+        "--all",
+        action="store_true",
+        help="with test: move the root to each node that can serve it, and fence each HA node",
+    )
+    drills.add_argument(
+        "--finish", action="store_true", help="with test: complete the last test --all, and print its table"
     )
     parser.add_argument(
         "--reserve-disk",
@@ -91,10 +122,15 @@ def _parse_options(argv: Sequence[str]) -> argparse.Namespace:
         parser.error("expected takeover --i-have-switched-it-off NODE")
     if options.node and options.action not in ("move", *_OF_A_NODE):
         parser.error(f"{options.action}: expected no more arguments")
-    if not options.node and options.action in _OF_A_NODE:
+    drills = options.all or options.finish
+    if drills and (options.action != "test" or options.node or options.reserve_disk):
+        parser.error("--all, --finish: expected the action test, without a node")
+    if not (options.node or drills) and options.action in _OF_A_NODE:
         parser.error(f"{options.action}: expected a node")
     if (options.witness or options.witness_host or options.copy) and options.action != "on":
         parser.error("--witness, --witness-host, --copy: expected the action on")
+    if (options.boot or (options.token_ms, options.watchdog_s) != (None, None)) and options.action != "on":
+        parser.error("--boot, --token-ms, --watchdog-s: expected the action on")
     if options.reserve_disk and (options.copy or options.action not in ("on", "test")):
         parser.error("--reserve-disk: expected the action test, or on without --copy")
     return options
@@ -114,8 +150,13 @@ def main(argv: Sequence[str]) -> int:
         return remote_commands.forward_command(first, ["ssi-failover", *argv])
     writes = options.action in ("on", "off", "update") and not options.dry_run
     # A lost login must not leave a node switched off, or root failover half on.
-    with run.interrupted_by_signals(), failover_settings.lock_members(root, dry=not writes):
-        return _answer(configuration.load_cluster(root), options)
+    with run.interrupted_by_signals():
+        if options.boot:
+            return _set_up(root, options)
+        if options.all or options.finish:
+            return _drill(root, options)
+        with failover_settings.lock_members(root, dry=not writes):
+            return _answer(configuration.load_cluster(root), options)
 
 
 def _answer(cluster: Cluster, options: argparse.Namespace) -> int:
@@ -137,9 +178,10 @@ def _answer(cluster: Cluster, options: argparse.Namespace) -> int:
 def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> int:
     match options.action:
         case "off":
-            return _switch_off(cluster, dry=options.dry_run)
+            switching.switch_off(cluster, print, print_warning, dry=options.dry_run)
+            return 0
         case "update":
-            _carry_out(cluster, settings, options)
+            _carry_out(cluster, settings, (), options)
             return 0
         case "discard":
             return _discard(cluster, settings, options)
@@ -148,14 +190,22 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
                 "--reserve-disk: root failover is already enabled", hint="without it, test uses the configured fencing"
             )
         case "test":
-            node = cluster.find(options.node)
-            if node in failover_settings.list_fenced_by_hand(cluster, settings):
-                raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see ha-fencing in the manual")
-            _require_layer(cluster)
-            quorum.require_majority_without(cluster.root, [node.number], "ssi-failover")
-            print(fence_trial.try_engine_fence(cluster, node.number, print_warning, dry=options.dry_run))
+            _test_fence(cluster, settings, options)
             return 0
     return _print_state(cluster, settings, as_json=options.json)
+
+
+def _test_fence(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> None:
+    node = cluster.find(options.node)
+    if node in failover_settings.list_fenced_by_hand(cluster, settings):
+        raise Error(f"node {node.number}: {failover_settings.BY_HAND}", hint="see ha-fencing in the manual")
+    _require_layer(cluster)
+    quorum.require_majority_without(cluster.root, [node.number], "ssi-failover")
+    if options.json:
+        seconds = fence_trial.time_engine_fence(cluster, node.number, print_warning, dry=options.dry_run)
+        print(json.dumps({"node": node.number, "fenced-s": seconds and round(seconds, 1)}))
+    else:
+        print(fence_trial.try_engine_fence(cluster, node.number, print_warning, dry=options.dry_run))
 
 
 def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
@@ -164,13 +214,13 @@ def _answer_while_off(cluster: Cluster, options: argparse.Namespace) -> int:
     elif options.action == "test":
         fence_trial.try_fence(cluster, cluster.find(options.node).number, print, print_warning, dry=options.dry_run)
     elif options.action in ("move", "update", *_OF_A_NODE):
-        raise Error(f"{options.action}: root failover is disabled", hint="ssi-failover on")
+        raise Error(f"{options.action}: root failover is disabled", hint=failover_members.format_on_line(cluster))
     elif options.json:
         print(json.dumps({"on": False}))
     elif failover_settings.is_member(cluster.root):
         print("root failover ends with the next restart of the cluster: ssi-shutdown -r")
     else:
-        print("root failover is disabled: ssi-failover on")
+        print(f"root failover is disabled: {failover_members.format_on_line(cluster)}")
     return 0
 
 
@@ -197,13 +247,12 @@ def _discard(cluster: Cluster, settings: FailoverSettings, options: argparse.Nam
         print(f"would be: {loss}")
         return 0
     print(loss, flush=True)
-    if not options.yes:
-        if not prompt.at_console():
-            raise Error(
-                "nothing is discarded without --yes", hint="save what you need first: see ha-recovery in the manual"
-            )
-        if not prompt.Console().yes(f"Overwrite the DRBD replicas on node {number}", default=False):
-            return 1
+    question, hint = (
+        f"Overwrite the DRBD replicas on node {number}",
+        "save what you need first: see ha-recovery in the manual",
+    )
+    if not _is_confirmed(question, options, "nothing is discarded without --yes", hint):
+        return 1
     with failover_settings.lock_members(cluster.root):  # not before: the answer may take hours
         if failover_settings.read_failover_settings(cluster.root) != settings:
             raise Error(
@@ -234,7 +283,8 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     status = 0 if state.server else 1
     if as_json:
         record = {"on": True, "members": [vars(member) for member in state.members]}
-        print(json.dumps(record | {"other-copy": state.other_copy or None, "witness-votes": state.witness_votes}))
+        more = {"other-copy": state.other_copy or None, "witness-votes": state.witness_votes}
+        print(json.dumps(record | more | {"warnings": failover_state.collect_failover_warnings(cluster, state)}))
         return status
     for member in state.members:
         ready = "on standby" if member.standby else "banned: see crm_mon -1L" if member.banned else "ready"
@@ -248,12 +298,8 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     return status
 
 
-def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
-    if present is None:
-        cluster.require_root_failover("on")
-        if failover_settings.is_member(cluster.root):
-            raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
-    settings = present or FailoverSettings(enable.find_root_device())
+def _with_options(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> FailoverSettings:
+    """Return ``settings`` with what the options of on change, but for the replicas."""
     if options.witness:
         settings = replace(settings, witnesses=tuple(node_sets.choose_nodes(cluster, options.witness, [], [])))
     if options.witness_host:
@@ -264,46 +310,92 @@ def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argp
                 "--reserve-disk: expected shared storage, but the nodes have DRBD replicas", hint="see README.drbd"
             )
         settings = replace(settings, reserve_disk=True)
-    if options.copy:
-        settings = drbd.find_copies(cluster, settings, options.copy)
+    times = {name: value for name in ("token_ms", "watchdog_s") if (value := getattr(options, name)) is not None}
     try:
-        _carry_out(cluster, settings, options)
-    except BaseException:
-        # Members that boot with the HA layer would take the root from this node, which boots without it.
-        if present is None and failover_settings.read_failover_settings(cluster.root):
-            _remove(cluster)
-            print("root failover stays disabled", file=sys.stderr)
-            first = cluster.init_node
-            print_warning(
-                f"node {first.number}: start it from the root disk: {first.bootdev} may have the HA runtime and its keys"
-            )
-        elif present is None and not options.dry_run:
-            drbd_metadata.wipe_metadata(cluster)
-        raise
+        return replace(settings, **times)
+    except ValueError as problem:
+        raise Error(str(problem).replace("key '", "--").replace("':", ":")) from None
+
+
+def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
+    if present is None:
+        if not cluster.settings.root_failover:
+            raise Error("on: expected the boot device of each HA node", hint=failover_members.format_on_line(cluster))
+        if failover_settings.is_member(cluster.root):
+            raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
+    settings = _with_options(cluster, present or FailoverSettings(enable.find_root_device()), options)
+    _carry_out(cluster, settings, options.copy, options, is_first=present is None)
     return 0
 
 
-def _carry_out(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> None:
-    """Check that each member can take part, then write what it boots from."""
+def _set_up(root: Path, options: argparse.Namespace) -> int:
+    """Enable root failover with the boot devices of --boot, after the plan and one question."""
+    plan, warn = _plan_setup(root, options), cache(print_warning)
+    print(*setup_plan.describe_setup(plan), sep="\n", flush=True)
+    for line in (*switching.list_losses(plan.target), *_list_missing_cards(plan.target)):
+        warn(line)
+    if options.dry_run:
+        return 0
+    if not _is_confirmed("Enable root failover", options, "nothing is changed without --yes"):
+        return 1
+    if not options.yes and _plan_setup(root, options) != plan:  # the answer may take hours
+        raise Error("the nodes or their disks have changed meanwhile, so nothing is done", hint="repeat the command")
+    copies = setup.prepare_nodes(plan, partial(print, flush=True))
+    with failover_settings.lock_members(root):
+        failover_settings.require_off(root)
+        _carry_out(configuration.load_cluster(root), plan.settings, copies, options, is_first=True, warn=warn)
+    print(*setup_plan.list_last_steps(plan), sep="\n")
+    return 0
+
+
+def _plan_setup(root: Path, options: argparse.Namespace) -> setup_plan.SetupPlan:
+    if (root / failover_settings.SETTINGS).exists():
+        raise Error(
+            "--boot: root failover is already enabled",
+            hint="ssi-failover update completes an on that was cut short; ssi-chnode NODE --device changes a boot device",
+        )
+    if failover_settings.is_member(root):
+        raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
+    cluster = configuration.load_cluster(root)
+    settings = _with_options(cluster, FailoverSettings(enable.find_root_device()), options)
+    return setup_plan.plan_setup(cluster, settings, options.boot, options.copy)
+
+
+def _carry_out(
+    cluster: Cluster,
+    settings: FailoverSettings,
+    copies: Sequence[str],
+    options: argparse.Namespace,
+    *,
+    is_first: bool = False,
+    warn: prompt.Say = print_warning,
+) -> None:
+    """Check that each member can take part with the new ``copies``, then write what it boots from; undo it all if this ``is_first``, and fails."""
     dry = options.dry_run
-    update = failover_update.plan_failover_update(
-        cluster, settings, print_warning, dry=dry, new_copies=bool(options.copy)
+    if copies:
+        settings = drbd.find_copies(cluster, settings, copies)
+    update = failover_update.plan_failover_update(cluster, settings, warn, dry=dry, new_copies=bool(copies))
+    untried = switching.list_untried_devices(update) if is_first else ()
+    for line in (*switching.list_losses(cluster), *_list_missing_cards(cluster), *untried):
+        warn(line)
+    with switching.undo_on_failure(cluster, print, print_warning) if is_first and not dry else nullcontext():
+        switching.carry_out(update, copies, print, warn, new_witness=bool(options.witness_host), dry=dry)
+
+
+def _is_confirmed(question: str, options: argparse.Namespace, refusal: str, hint: str = "") -> bool:
+    """Return True with --yes, or the answer at a console; without one, raise Error with ``refusal``."""
+    if not options.yes and not prompt.at_console():
+        raise Error(refusal, hint=hint)
+    return bool(options.yes) or prompt.Console().yes(question, default=False)
+
+
+def _drill(root: Path, options: argparse.Namespace) -> int:
+    confirm = partial(_is_confirmed, "Begin", options, "no node is reset without --yes")
+    show = partial(print, flush=True)
+    say = partial(print, file=sys.stderr) if options.json else show
+    return drill_report.conduct_drill(
+        root, confirm, show, say, is_new=options.all, as_json=options.json, dry=options.dry_run
     )
-    for line in (
-        *enable.list_lost_mounts(cluster),
-        *enable.list_shared_swap(cluster.root),
-        *enable.list_lost_services(cluster.root),
-        *_list_missing_cards(cluster),
-    ):
-        print_warning(line)
-    if options.witness_host:
-        print(qdevice.fetch_witness_keys(cluster.root, settings.witness_host, print_warning, dry=dry))
-    if dry:
-        print(update.line)
-        return
-    if options.copy:
-        drbd.prepare_copies(cluster, settings, options.copy)
-    failover_update.apply_failover_update(update, print, print_warning)
 
 
 def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
@@ -317,40 +409,3 @@ def _list_missing_cards(cluster: Cluster) -> Iterator[str]:
                 f"node {number}: has no interface in the network of the CVIP {cvip}: "
                 "the CVIP is gone while it serves the root (see README.CVIP)"
             )
-
-
-def _switch_off(cluster: Cluster, *, dry: bool) -> int:
-    root_disk_boot.require_own_network(cluster)
-    moved_filesystems.require_init_node_first(cluster)
-    if dry:
-        print("! nodes boot without the HA runtime, the init node from the root disk")
-        return 0
-    devices = _remove(cluster)
-    first = cluster.init_node
-    print(
-        "root failover ends with the next restart of the cluster; do it now, ssi-shutdown -r: "
-        f"start node {first.number} from the root disk, and no other"
-    )
-    if first.bootdev:
-        print(
-            f"its boot device {first.bootdev} keeps the HA runtime and its keys: unless you enable root failover again, "
-            f"erase it after the restart, and run ssi-chnode {first.number} --device none"
-        )
-    devices.require_written()
-    return 0
-
-
-def _remove(cluster: Cluster) -> localboot.DeviceUpdates:
-    members = {node.number for node in cluster.nodes if failover_settings.takes_part(cluster.root, node)}
-    with configuration.lock_cluster(cluster.root):
-        enable.remove_configuration(cluster.root)
-    # While the engine serves the root, it may move, and its disk must not start a machine: ssi-shutdown does the rest.
-    if not failover_settings.is_member(cluster.root):
-        enable.finish_removal(cluster.root)
-    devices = localboot.update_boot_devices(cluster)
-    drbd_metadata.wipe_metadata(cluster)
-    failover_update.sync_members_images(cluster.root, print_warning)
-    print("\n".join(devices.lines))  # not before: the terminal may be gone
-    for number in sorted(members.intersection(devices.absent)):
-        print_warning(f"node {number}: {failover_update.STILL_HAS_ENGINE}")
-    return devices

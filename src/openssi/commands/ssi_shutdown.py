@@ -11,7 +11,7 @@ from pathlib import Path
 
 from openssi.cluster.boot import localboot, root_disk_boot
 from openssi.cluster.config import configuration
-from openssi.cluster.failover import enable, failover_update
+from openssi.cluster.failover import enable, failover_update, switching
 from openssi.cluster.ha import failover_members, failover_settings, pacemaker, quorum
 from openssi.cluster.membership import ending_nodes, node_sets, serf
 from openssi.cluster.membership.cluster_view import acting_init_node
@@ -109,6 +109,7 @@ def main(argv: Sequence[str]) -> int:
             print_warning(line)
         if off:
             root_disk_boot.put_grub_back(root)  # at once: the power may fail
+            switching.release_first_node(cluster, print_warning)
     end = time.monotonic() + options.timeout
     for step in steps:
         if step == [first]:

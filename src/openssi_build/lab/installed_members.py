@@ -29,12 +29,13 @@ class InstalledMembers(Walk):
     """Three machines with a watchdog and a disk of their own each; machines 1 and 2 reach the disk with the root, and one for /home.
 
     If ``mirrored``, machine 2 has two other disks instead. With ``array``, an iscsi:// URL, the root's disk is a SCSI disk from there.
-    ``macs`` has the hardware addresses of machines that were replaced.
+    ``macs`` has the hardware addresses of machines that were replaced, ``uefi`` the qemu options of those whose firmware keeps its own boot order.
     """
 
     mirrored: bool = False
     array: str = ""
     macs: dict[int, str] = field(default_factory=dict)
+    uefi: dict[int, list[str]] = field(default_factory=dict)
 
     def disk(self, number: int, name: str) -> Path:
         """Return the image of the disk that machine ``number`` has as shared (for the root) or home."""
@@ -42,11 +43,12 @@ class InstalledMembers(Walk):
 
     def command(self, number: int, first: str) -> list[str]:
         """Return the qemu command of a machine that starts from ``first``: card, own (its own disk) or shared (the root's disk)."""
+        first = "" if number in self.uefi else first
         at = {device: ",bootindex=1" if device == first else "" for device in ("card", "own", "shared")}
         own = self.lab.directory / f"node{number}.img"
         mac = self.macs.get(number, machines.machine_mac(number))
         argv = [
-            *qemu_command(f"node{number}", memory_mib=1024),
+            *qemu_command(f"node{number}", memory_mib=1024), *self.uefi.get(number, ()),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-drive", f"if=none,id=own,format=raw,file={own},cache=unsafe",
             "-device", "ich9-ahci,id=sata", "-device", f"ide-hd,drive=own,bus=sata.0{at['own']}",
@@ -140,7 +142,7 @@ class InstalledMembers(Walk):
     def switch_failover_on(self, more: str = "", numbers: Sequence[int] = NUMBERS) -> None:
         """Switch root failover on, and restart the members ``numbers``; an emulated machine may not run for seconds, so the times are long."""
         self.ok(f"ssi-failover on{' --witness 3' if 3 in numbers else ''}{more}")
-        self.ok(
+        self.ok(  # earlier releases have no options for them
             "sed -i 's/^token-ms = [0-9]*/token-ms = 10000/; s/^watchdog-s = 5/watchdog-s = 30/' /cluster/etc/failover.toml"
         )
         self.ok("ssi-failover update")

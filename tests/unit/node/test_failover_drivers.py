@@ -132,3 +132,39 @@ def test_a_disk_with_a_login_needs_the_driver_of_its_transport(tmp_path: Path) -
 def test_a_disk_that_the_layer_would_refuse_is_refused_with_its_reason(tmp_path: Path) -> None:
     status, _, error = ask_for_disk(tmp_path, SAS, find_disk='echo "two have $1" >&2; exit 2')
     assert (status, error) == (1, b"failover-drivers: two have UUID=1\n")
+
+
+@pytest.mark.parametrize(
+    ("least", "most", "ipmi", "says"),
+    [
+        (2, 613, False, ""),
+        (1, 0, False, ""),
+        (120, 65535, False, "counts 120 s or more, but watchdog-s is 5"),
+        (1, 4, False, "counts 4 s at most"),
+        (2, 613, True, "ipmi_watchdog is loaded, but iTCO_wdt has /dev/watchdog"),
+    ],
+)
+def test_a_watchdog_at_which_sbd_would_end_is_refused(least, most, ipmi, says, tmp_path):
+    make_watchdog(tmp_path, "iTCO_wdt", [])
+    for name, seconds in (("min_timeout", least), ("max_timeout", most)):
+        (tmp_path / "sys/class/watchdog/watchdog0" / name).write_text(f"{seconds}\n")
+    if ipmi:
+        (tmp_path / "sys/module/ipmi_watchdog").mkdir()
+    environment = {"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}
+    status, _, error = run.run_status([PROGRAM, "watchdog", "--seconds=5"], env=environment)
+    assert status == bool(says) and says in error.decode()
+
+
+@pytest.mark.parametrize(
+    ("present", "printed"),
+    [("class/net", b"iTCO_wdt\n"), ("class/ipmi/ipmi0", b"ipmi_watchdog\n"), ("class/misc/watchdog", b"")],
+)
+def test_a_driver_is_found_for_a_node_without_a_watchdog(present, printed, tmp_path):
+    for path in (f"sys/{present}", "sys/bus/platform/devices/iTCO_wdt.1"):
+        (tmp_path / path).mkdir(parents=True)
+    (tmp_path / "sys/bus/platform/devices/iTCO_wdt.1/modalias").write_text("platform:iTCO_wdt\n")
+    modules = ("mfd/intel_pmc_bxt", "watchdog/watchdog", "watchdog/iTCO_vendor_support", "watchdog/iTCO_wdt")
+    lines = "".join(f"echo insmod /lib/modules/6/kernel/drivers/{name}.ko.xz\n" for name in modules)
+    files.write_file(tmp_path / "modprobe", f'#!/bin/sh\n[ "$5" = platform:iTCO_wdt ] || exit\n{lines}', mode=0o755)
+    environment = {"OPENSSI_ROOT": str(tmp_path), "PATH": f"{tmp_path}:{run.PATH}"}
+    assert run.output([PROGRAM.with_name("find-watchdog")], env=environment) == printed

@@ -33,6 +33,7 @@ STUBS = {
     "mount": 'rmdir "$4"; ln -s "$DISK" "$4"; umask >"$DISK.umask"',
     "umount": 'rm "$1"; mkdir "$1"',
     "grub-install": 'echo "grub-install $*" >>"$LOG"; case $* in *--modules=*) exit "$LARGE" ;; esac; exit "$FAILS"',
+    "efibootmgr": 'if [ "$1" = --verbose ]; then printf "$ENTRIES"; else printf "%s\\n" "$*" >>"$LOG"; fi',
     "mv": 'echo "mv ${2#*openssi-boot.*/}" >>"$LOG"; exec /bin/mv "$@"',
 }
 
@@ -320,3 +321,25 @@ def test_other_users_cannot_read_a_fat_filesystem_while_it_is_mounted(bench: Ben
     bench.uefi()
     assert bench.call("--check", "/dev/sda1")[0] == 0
     assert bench.disk.with_suffix(".umask").read_text() == "0077\n"  # mount(8), options for fat
+
+
+DEBIAN_ENTRY = r"BootOrder: 0001\nBoot0001* debian\tHD(1,GPT,11-11,0x800,0x100)\n"
+CREATE = r"--quiet --create --label OpenSSI --disk /dev/sda --part 1 --loader \EFI\BOOT\BOOTX64.EFI"
+DELETE = "--quiet --bootnum 000A --delete-bootnum"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "present", "calls"),
+    [
+        ("", "", []),
+        ("add", "", [CREATE]),
+        ("add", "aa-bb", []),
+        ("add", "cc-dd", [DELETE, CREATE]),
+        ("remove", "aa-bb", [DELETE]),
+    ],
+)
+def test_uefi_has_one_entry_for_the_device_of_an_ha_node(wanted, present, calls, bench, files):
+    bench.uefi()
+    entries = DEBIAN_ENTRY + rf"Boot000A* OpenSSI\tHD(1,GPT,{present},0x800,0x100)\n" * bool(present)
+    assert bench.call("/dev/sda1", *files, BOOT_ENTRY=wanted, ENTRIES=entries, PART_ENTRY_UUID="aa-bb")[0] == 0
+    assert [line for line in bench.log() if line.startswith("--")] == calls

@@ -25,6 +25,17 @@ from openssi.netboot.network import node_kernel_arguments
 from openssi.netboot.serial_console import find_serial_console
 
 _PROGRAM = "/usr/lib/openssi/make-bootable"
+_NOTICE = "# Written by OpenSSI; changes are lost."  # make-bootable knows its own by it
+_MARK = "openssi.device"  # a kernel argument that tells from which device a node has started
+# The firmware may prefer the boot device, and many a BIOS tries no second disk.
+_HAND_OVER = f"""{_NOTICE}
+insmod part_msdos
+insmod part_gpt
+insmod ext2
+search --no-floppy --file --set=root /{configuration.SETTINGS}
+configfile /boot/grub/grub.cfg
+exit
+"""
 
 
 @dataclass(frozen=True)
@@ -51,9 +62,9 @@ def grub_configuration(cluster: Cluster, node: Node, images: Sequence[KernelImag
     """
     network = derived_files.boot_network(cluster)
     choice = kernel_choice.read_kernel_settings(cluster.root).of(node.number)
-    own = f"{node_kernel_arguments(node, network)} ssi.mac={node.mac}"
+    own = f"{node_kernel_arguments(node, network)} ssi.mac={node.mac} {_MARK}={node.bootdev}"
     words = f"{own} {network.arguments} {bonded_nodes.read_device_arguments(cluster, node)}".strip()
-    lines = ["# Written by OpenSSI; changes are lost.", "set timeout=2", "set default=0"]
+    lines = [_NOTICE, "set timeout=2", "set default=0"]
     console = find_serial_console(words)
     if console:
         lines.append(console.grub)
@@ -120,13 +131,14 @@ def list_root_names(cluster: Cluster, node: Node) -> list[str]:
     return own if has_own_network(cluster.root, node.number) else []
 
 
-def _make_bootable(cluster: Cluster, node: Node, words: list[str]) -> list[str]:
+def _make_bootable(cluster: Cluster, node: Node, words: list[str], boot_entry: str = "") -> list[str]:
     shared = " ".join(list_shared_filesystems(cluster, node))
     names = " ".join(list_root_names(cluster, node))
     command = [
         "env",
         f"SHARED={shared}",
         f"ROOT_NAMES={names}",
+        f"BOOT_ENTRY={boot_entry}",
         *loader_variables(host_architecture()),
         _PROGRAM,
         *words,
@@ -134,18 +146,19 @@ def _make_bootable(cluster: Cluster, node: Node, words: list[str]) -> list[str]:
     return remote_commands.ask_node(node.number, command, program=_PROGRAM)
 
 
-def install_boot_device(cluster: Cluster, node: Node) -> list[str]:
+def install_boot_device(cluster: Cluster, node: Node, *, boot_entry: bool = False) -> list[str]:
     """Write kernels, initrds and GRUB to the node's boot device; return a line for each change, or raise Error.
 
     GRUB is installed for the firmware by which the node started, BIOS or UEFI. Another update of that device is awaited.
+    UEFI gets a ``boot_entry`` for it if that is wanted, and on each HA node.
     """
     if node.bootdev is None:
         raise Error(f"node {node.number}: has no local boot device", hint=f"ssi-chnode {node.number} --device DEVICE")
     with files.lock_file(_configuration(cluster, node).with_suffix(".lock")):
-        return _write_boot_device(cluster, node, node.bootdev)
+        return _write_boot_device(cluster, node, node.bootdev, boot_entry=boot_entry)
 
 
-def _write_boot_device(cluster: Cluster, node: Node, device: str) -> list[str]:
+def _write_boot_device(cluster: Cluster, node: Node, device: str, *, boot_entry: bool) -> list[str]:
     member = failover_settings.takes_part(cluster.root, node)
     images = [
         image
@@ -157,9 +170,31 @@ def _write_boot_device(cluster: Cluster, node: Node, device: str) -> list[str]:
     files.write_if_changed(new, grub_configuration(cluster, node, images))
     names = [str(file) for image in images for file in (image.kernel, image.initrd)]
     key = [str(cluster.root / failover_settings.KEY)] if member else []
-    lines = _make_bootable(cluster, node, [device, str(new), *names, *key])
+    lines = _make_bootable(cluster, node, [device, str(new), *names, *key], "add" if boot_entry or member else "")
     new.replace(path)
     return lines
+
+
+def release_boot_device(cluster: Cluster, node: Node) -> None:
+    """Let the boot device of the first node, ``node``, start Debian's menu on the root's disk, and take its images and keys away.
+
+    Nothing is done to one that was never written. Error if the node cannot write it.
+    """
+    path = _configuration(cluster, node)
+    new = path.with_suffix(".new")
+    if node.bootdev and (path.exists() or new.exists()):
+        with files.lock_file(path.with_suffix(".lock")):
+            files.write_file(new, _HAND_OVER)
+            _make_bootable(cluster, node, [node.bootdev, str(new)], "remove")
+            new.unlink()
+            path.unlink(missing_ok=True)
+
+
+def has_booted_from_device(node: Node) -> bool:
+    """Return True if ``node``, which is up, has started from the boot device that the table has for it."""
+    return (
+        f"{_MARK}={node.bootdev}" in " ".join(remote_commands.ask_node(node.number, ["cat", "/proc/cmdline"])).split()
+    )
 
 
 def _configuration(cluster: Cluster, node: Node) -> Path:

@@ -126,17 +126,22 @@ def _parse_volumes(cluster: Cluster, texts: Sequence[str]) -> list[_Volume]:
     return [volume for volume in volumes.values() if volume.places]
 
 
-def _parse_place(cluster: Cluster, text: str) -> tuple[str, int, list[str]]:
+def split_place(cluster: Cluster, text: str) -> tuple[str, int, list[str]]:
+    """Return the mount point, the node and the one or two devices of ``text``, a value of --copy; Error if it has another form."""
     point, _, place = (text if text.startswith("/") else f"/={text}").partition("=")
     name, *partitions = place.split(":")
     if len(partitions) not in (1, 2) or not all(partition.startswith("/") for partition in partitions):
         raise Error(f"--copy {text}: expected NODE:DISK[:METADATA]", hint="--copy 2:/dev/sda3")
-    # Internal ones would hide its UUID from a node that starts without root failover.
+    # Internal metadata would hide its UUID from a node that starts without root failover.
     if point != "/" and len(partitions) == 1:
         raise Error(
             f"--copy {text}: expected {point}=NODE:DISK:METADATA: only the root filesystem can have internal metadata"
         )
-    number = cluster.find(name).number
+    return point, cluster.find(name).number, partitions
+
+
+def _parse_place(cluster: Cluster, text: str) -> tuple[str, int, list[str]]:
+    point, number, partitions = split_place(cluster, text)
     # Also for a new disk: without root failover the first node starts from it.
     if len(partitions) == 1 and has_own_network(cluster.root, number) and not drbd_metadata.is_converted(cluster.root):
         raise Error(

@@ -154,12 +154,17 @@ def ask_drivers(number: int, devices: Sequence[str], warn: Callable[[str], None]
     return drivers
 
 
+def ask_watchdog(number: int, seconds: int, warn: Callable[[str], None]) -> list[str]:
+    """Return ask_drivers() for the watchdog of node ``number``; Error also if that cannot count ``seconds``."""
+    return ask_drivers(number, ["watchdog", f"--seconds={seconds}"], warn)
+
+
 def list_drivers(
     members: Sequence[Node], settings: FailoverSettings, moved: Sequence[str], warn: Callable[[str], None]
 ) -> list[str]:
     """Return the drivers of the members' watchdogs, of the root's disk and of the filesystems ``moved``, asked on each; Error names a member that lacks one."""
     watched = [] if settings.is_pair(members) else members
-    watchdogs = {node.number: ask_drivers(node.number, ["watchdog"], warn) for node in watched}
+    watchdogs = {node.number: ask_watchdog(node.number, settings.watchdog_s, warn) for node in watched}
     # The drivers of the buses on the way follow that of the watchdog.
     if len({names[0] for names in watchdogs.values() if names} - {"softdog"}) > 1:
         kinds = ", ".join(f"node {number} {names[0]}" for number, names in watchdogs.items())

@@ -10,6 +10,7 @@ from openssi.cluster.failover import drbd
 from openssi.cluster.ha import moved_filesystems, pacemaker, quorum
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.core import run
+from openssi.core.errors import Error
 
 
 @dataclass(frozen=True)
@@ -78,3 +79,13 @@ def list_failover_warnings(cluster: Cluster, state: FailoverState, *, timeout: f
         yield f"{state.votes.total} of {state.votes.expected} votes: the next failure loses quorum and stops the cluster"
     if state.server:
         yield from moved_filesystems.list_filesystem_problems(cluster, state.server, timeout)
+
+
+def collect_failover_warnings(cluster: Cluster, state: FailoverState) -> list[str]:
+    """Return the lines of list_failover_warnings(), and one for its Error."""
+    lines: list[str] = []
+    try:
+        lines.extend(list_failover_warnings(cluster, state))
+    except Error as problem:
+        lines.append(problem.message)
+    return lines

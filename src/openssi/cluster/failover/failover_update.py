@@ -219,13 +219,43 @@ def _write_boot_devices(update: FailoverUpdate, say: Say, warn: Say) -> None:
     else:
         enable.keep_card(cluster)
     enable.make_images(root)
-    # All are tried: one that is left out would boot with other settings, and nothing would name it.
-    if failed := [node.number for node in update.members if not localboot.refresh_boot_device(cluster, node, say)]:
-        raise Error(f"node {_join(failed)}: the boot device is not up to date", hint="fix it, and repeat the command")
-    _dismiss_former_members(update, written, say, warn)
+    early, late = order_boot_devices(update)
+    _write_all(cluster, early, say)
     root_disk_boot.put_grub_aside(root)
+    _write_all(cluster, late, say)
+    _dismiss_former_members(update, written, say, warn)
     sync_members_images(root, warn)
     (root / DEFERRED).unlink(missing_ok=True)
+
+
+def order_boot_devices(update: FailoverUpdate) -> tuple[list[Node], list[Node]]:
+    """Return the members whose devices are written while the root's disk can still start a machine, in their order, and the rest.
+
+    The power may fail between any two. Until the first node's own is written the others have no quorum, or they would mount the root
+    beside it; with it they have, or nothing would serve the root. DRBD's empty replica cannot be mounted, but is waited for.
+    """
+    if update.running:
+        return list(update.members), []
+    first = [node for node in update.members if node == update.cluster.init_node]
+    others = sorted((node for node in update.members if node not in first), key=lambda node: node.initnode)
+    outside = bool(update.settings.witness_host)
+    count = len(others) if update.settings.copies else (len(update.members) + outside) // 2 - outside
+    return [*others[:count], *first], others[count:]
+
+
+def _write_all(cluster: Cluster, members: Sequence[Node], say: Say) -> None:
+    """Write the boot devices of ``members``, and raise Error for those that fail.
+
+    A failure does not stop the others once the root is served by the engine: they would boot with other settings, and nothing would name them.
+    """
+    failed: list[int] = []
+    for node in members:
+        if not localboot.refresh_boot_device(cluster, node, say):
+            failed.append(node.number)
+            if root_disk_boot.is_grub_in_place(cluster.root):
+                break
+    if failed:
+        raise Error(f"node {_join(failed)}: the boot device is not up to date", hint="fix it, and repeat the command")
 
 
 def _mount_moved(cluster: Cluster, warn: Say) -> None:

@@ -8,29 +8,21 @@ from collections.abc import Callable, Mapping
 
 from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
-from openssi.cluster.failover import enable
+from openssi.cluster.failover import enable, watchdogs
 from openssi.cluster.ha import bmc, engine_members, failover_settings, pacemaker
 from openssi.cluster.ha.failover_settings import IN_LAYER
-from openssi.cluster.membership import serf
+from openssi.cluster.membership import node_sets, serf
 from openssi.cluster.remote import remote_commands
 from openssi.core import run
 from openssi.core.errors import Error
 
-_NOTICED_S = 90.0  # until membership has surely missed a node
+_NOTICED_S = 150.0  # until a watchdog of up to 60 s has reset a node, and membership has surely missed it
 _LOST_S = 150.0  # corosync takes a node for lost after 2.2 tokens, of up to 60 s
 _BOOT_S = 1200.0
 _FENCE_S = 300
 _TIMED_OUT = 124  # timeout(1)
 _BOARD_HINT = f"/{bmc.BOARDS}: may its user control power, and is it this node's BMC?"
 _WATCHDOG_S = failover_settings.FailoverSettings.watchdog_s
-# The watchdog gets as long as the engine would wait for it. Then V asks it to stop, or it might reset the node later.
-# ipmi_watchdog starts at the first write only.
-_STARVE_WATCHDOG = f"""set -e
-sync
-wdctl --settimeout {_WATCHDOG_S} /dev/watchdog
-exec 3>/dev/watchdog
-printf . >&3
-setsid --fork sh -c 'sleep {2 * _WATCHDOG_S}; printf V >&3' </dev/null >/dev/null 2>&1"""
 
 
 def try_fence(
@@ -42,7 +34,7 @@ def try_fence(
     if number == cluster.init_node.number:
         say(f"node {number}: serves the root, so it is not reset: test it when root failover is enabled, after a move")
         return
-    boot = _require_spare_node(cluster, number)
+    boot = require_spare_node(cluster, number)
     if dry:
         say(f"would reset node {number} by its {fence}")
         return
@@ -52,8 +44,16 @@ def try_fence(
         _sync(cluster, number)
         _cycle_power(cluster.init_node.number, number)
     else:
-        hint = f"does another program use the watchdog, does the firmware allow it, and can it count {_WATCHDOG_S} s?"
-        remote_commands.ask_node(number, ["sh", "-c", _STARVE_WATCHDOG], hint=hint)
+        hint = watchdogs.HINT
+        watchdogs.starve_watchdog(number, _WATCHDOG_S)
+    await_restart(cluster, number, boot, say, cause=fence, hint=hint)
+    say(f"node {number}: was reset by its {fence}")
+
+
+def await_restart(
+    cluster: Cluster, number: int, boot: str | None, say: Callable[[str], None], *, cause: str, hint: str
+) -> None:
+    """Wait until node ``number`` has another ``boot`` than this one of read_boot(); Error with ``hint`` if the ``cause`` leaves it running."""
     now = _wait_for_change(cluster, number, boot, _NOTICED_S)
     if now is None:  # it may only hang, or be cut off
         say(f"node {number}: is down; waiting for it to start again")
@@ -61,8 +61,16 @@ def try_fence(
     if now is None:
         raise Error(f"node {number}: not back after {_BOOT_S:.0f} s", hint="look at its console")
     if now == boot:
-        raise Error(f"node {number}: still runs: its {fence} has not reset it", hint=hint)
-    say(f"node {number}: was reset by its {fence}")
+        raise Error(f"node {number}: still runs: its {cause} has not reset it", hint=hint)
+
+
+def await_up(cluster: Cluster, number: int) -> None:
+    """Wait until node ``number``, which is starting, is UP; Error if that takes longer than any boot."""
+    end = time.monotonic() + _BOOT_S
+    while node_sets.read_states(cluster)[number] != serf.UP:
+        if time.monotonic() >= end:
+            raise Error(f"node {number}: not up after {_BOOT_S:.0f} s", hint="look at its console")
+        time.sleep(0.5)
 
 
 def try_reservations(cluster: Cluster, number: int, *, dry: bool = False) -> str:
@@ -90,7 +98,15 @@ def try_reservations(cluster: Cluster, number: int, *, dry: bool = False) -> str
 
 
 def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None], *, dry: bool = False) -> str:
-    """Let the engine on this node fence node ``number`` as if that had failed; return how long it took, to print.
+    """Let the engine on this node fence node ``number`` as if that had failed; return how long it took, to print."""
+    seconds = time_engine_fence(cluster, number, warn, dry=dry)
+    if seconds is None:
+        return f"would reset node {number}"
+    return f"node {number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
+
+
+def time_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None], *, dry: bool = False) -> float | None:
+    """Let the engine on this node fence node ``number``; return after how many seconds, None if ``dry``.
 
     Error if the node runs on, or another one is lost. For a board we call the engine's agent ourselves: the engine would go on to the next
     fence, or make a node that still runs reset itself, and so hide a board that refuses, or that of another machine.
@@ -101,10 +117,11 @@ def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None],
     if members[number].serves:
         raise Error(f"node {number}: serves the root", hint="ssi-failover move first")
     _require_other_node(cluster, number)
-    has_board = _check_engine_board(cluster, number)
+    board = _check_engine_board(cluster, number)
     if dry:
-        return f"would reset node {number}"
-    if has_board:
+        return None
+    limit = board.cycle_timeout_s if board else _FENCE_S
+    if board:
         argv, hint = ["fence_power", "reboot", str(number)], _BOARD_HINT
     else:
         argv = ["stonith_admin", "--reboot", f"node{number}", "--timeout", str(_FENCE_S)]
@@ -113,11 +130,11 @@ def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None],
     before = _read_joins()
     start = time.monotonic()
     # In a session of its own, with its own limit: an interruption between off and on would leave the node off.
-    apart = ["setsid", "--fork", "--wait", "timeout", str(_FENCE_S)]
-    status, _, errors = run.run_status([*apart, IN_LAYER, *argv], timeout=run.PATIENCE_S)
+    apart = ["setsid", "--fork", "--wait", "timeout", str(limit)]
+    status, _, errors = run.run_status([*apart, IN_LAYER, *argv], timeout=limit + run.PATIENCE_S)
     complaints = errors.decode(errors="replace").strip().splitlines()
     if status != 0:
-        failure = f"{argv[0]} has not finished after {_FENCE_S} s" if status == _TIMED_OUT else f"{argv[0]} has failed"
+        failure = f"{argv[0]} has not finished after {limit} s" if status == _TIMED_OUT else f"{argv[0]} has failed"
         raise Error(f"node {number}: not fenced: {complaints[-1] if complaints else failure}", hint=hint)
     if complaints:
         warn(complaints[-1])
@@ -127,19 +144,19 @@ def try_engine_fence(cluster: Cluster, number: int, warn: Callable[[str], None],
         raise Error(f"node {min(others)}: was lost when node {number} was fenced", hint=hint)
     if not lost:
         raise Error(f"node {number}: still runs, though it counts as fenced", hint=hint)
-    return f"node {number} was fenced after {seconds:.0f} s; the root could have been taken from it then"
+    return seconds
 
 
-def _check_engine_board(cluster: Cluster, number: int) -> bool:
-    """Return True if node ``number`` has a management board; Error if the engine has another one for it than the list."""
-    lines = {board.line for board in bmc.read_boards(cluster.root) if board.node == number}
+def _check_engine_board(cluster: Cluster, number: int) -> bmc.Board | None:
+    """Return the management board of node ``number``, if it has one; Error if the engine has another one for it than the list."""
+    board = next((board for board in bmc.read_boards(cluster.root) if board.node == number), None)
     path = failover_settings.find_layer_root(cluster.root) / bmc.IN_IMAGE
-    if lines.difference(path.read_text().splitlines(keepends=True) if path.exists() else []):
+    if board and board.line not in (path.read_text().splitlines(keepends=True) if path.exists() else []):
         raise Error(
             f"node {number}: Pacemaker has a different BMC for it than /{bmc.BOARDS}",
             hint="ssi-failover update, and the restart if that asks for one",
         )
-    return bool(lines)
+    return board
 
 
 def _wait_for_loss(before: Mapping[int, bytes]) -> set[int]:
@@ -176,7 +193,7 @@ def _check_fences(cluster: Cluster, number: int, say: Callable[[str], None], war
     """Return True if node ``number`` has a management board; Error if that does not answer, or it has no watchdog either."""
     boards = [board for board in bmc.read_boards(cluster.root) if board.node == number]
     try:
-        say(f"node {number}: has a watchdog: {' '.join(enable.ask_drivers(number, ['watchdog'], warn))}")
+        say(f"node {number}: has a watchdog: {' '.join(enable.ask_watchdog(number, _WATCHDOG_S, warn))}")
     except Error as problem:
         if not boards:
             raise
@@ -198,24 +215,24 @@ def _require_no_engine(cluster: Cluster) -> None:
         raise Error("the HA stack runs until the whole cluster restarts", hint="ssi-shutdown -r")
 
 
-def _require_spare_node(cluster: Cluster, number: int) -> str:
+def require_spare_node(cluster: Cluster, number: int) -> str:
     """Return the id of the boot of node ``number``; Error unless its reset can be watched, and stops no other node."""
     _require_no_engine(cluster)
     _require_other_node(cluster, number)
-    if (boot := _read_boot(cluster, number)) is None:
+    if (boot := read_boot(cluster, number)) is None:
         raise Error(f"node {number}: not up", hint="cluster -v")
     return boot
 
 
 def _wait_for_change(cluster: Cluster, number: int, boot: str | None, seconds: float) -> str | None:
-    """Return _read_boot() when it is another than ``boot``, or after ``seconds``."""
+    """Return read_boot() when it is another than ``boot``, or after ``seconds``."""
     end = time.monotonic() + seconds
-    while (now := _read_boot(cluster, number)) == boot and time.monotonic() < end:
+    while (now := read_boot(cluster, number)) == boot and time.monotonic() < end:
         time.sleep(0.5)
     return now
 
 
-def _read_boot(cluster: Cluster, number: int) -> str | None:
+def read_boot(cluster: Cluster, number: int) -> str | None:
     """Return the id of the boot of node ``number``, None while it is down."""
     member = serf.read_members(cluster.root).get(number)
     return member.boot if member and member.state != serf.DOWN else None

@@ -71,6 +71,31 @@ def list_next_steps(node: Node) -> Iterator[str]:
         yield f"It may take over the root, so it needs a local boot device: ssi-chnode {node.number} --device DEVICE"
 
 
+def format_on_line(cluster: Cluster) -> str:
+    """Return the command that enables root failover on the nodes that can serve the root, and on others until there are three."""
+    numbers = list(cluster.root_capable)
+    # A cluster of one node is yet to get the others.
+    others = [node.number for node in cluster.nodes] if cluster.nodes[1:] else [1, 2, 3]
+    numbers += [number for number in others if number not in numbers][: max(0, 3 - len(numbers))]
+    return " ".join(["ssi-failover on", *(f"--boot {number}:/dev/DISK" for number in sorted(numbers))])
+
+
+def list_enabling_steps(cluster: Cluster) -> Iterator[str]:
+    """Yield the lines that end a yes to root failover while that is disabled: what to type next."""
+    yield "To enable root failover, name an empty disk of each HA node when all are up (onall lsblk lists them):"
+    if not (cluster.root / failover_settings.TEMPLATES).exists():
+        yield "    apt-get install --no-install-recommends openssi-failover"
+    yield f"    {format_on_line(cluster)}"
+
+
+def list_steps_for(root: Path, node: Node) -> Iterator[str]:
+    """Yield what to type next for ``node``, which has just got the init flag."""
+    if failover_settings.uses_failover(root):
+        yield from list_next_steps(node)
+    elif node.bootdev is None:
+        yield from list_enabling_steps(configuration.load_cluster(root))
+
+
 def require_no_pending_end(root: Path) -> None:
     """Raise Error on a node without the engine between ssi-failover off and the restart: nothing tells it who still votes."""
     if moved_filesystems.is_list_left_over(root):

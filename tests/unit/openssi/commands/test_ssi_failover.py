@@ -29,6 +29,14 @@ REPORT = b"""<pacemaker-result><summary><cluster_options maintenance-mode="%b"/>
 <resources><resource id="root" role="Started"><node name="node1"/></resource></resources></pacemaker-result>"""
 
 
+def list_warnings(capsys: pytest.CaptureFixture[str]) -> list[str]:
+    """Those of a first on, beside the one that each played node gets, since none has started from its boot device."""
+    lines = capsys.readouterr().err.splitlines()
+    others = [line for line in lines if "has not started from its boot device" not in line]
+    assert others != lines
+    return others
+
+
 @pytest.fixture(autouse=True)
 def members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nodes 1 and 2 may serve the root, and all three have a boot device; root failover is off."""
@@ -200,7 +208,7 @@ def test_a_member_whose_watchdog_may_not_reset_it_is_named(
 
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
-    (line,) = capsys.readouterr().err.splitlines()
+    (line,) = list_warnings(capsys)
     assert line.startswith(f"warning: {says}")
 
 
@@ -246,7 +254,7 @@ def test_a_node_is_reset_by_its_fence_before_root_failover_is_on(
     def answer(number: int, argv: list[str], **_: object) -> NodeResult:
         if trouble in argv:
             return NodeResult(number, 1, f"no {trouble}".encode())
-        if "/dev/watchdog" in argv[-1]:
+        if "/dev/watchdog" in " ".join(argv):
             given.append(f"watchdog {number}")
         elif argv[0] == bmc.AGENT and argv[1] != "status":
             given.append(" ".join(argv[1:]))
@@ -370,7 +378,7 @@ def test_a_node_that_may_take_the_root_without_a_card_for_the_cvip_is_named(
     path.write_text(f'cvip = "192.0.2.100"\n{path.read_text()}')
     monkeypatch.setattr(remote_commands, "ask_node", answer)
     assert run_command("ssi-failover", ["on", "--witness", "3", "--dry-run"], monkeypatch) == 0
-    (line,) = capsys.readouterr().err.splitlines()
+    (line,) = list_warnings(capsys)
     assert line.startswith("warning: node 2: has no interface in the network of the CVIP 192.0.2.100")
 
 
@@ -381,7 +389,7 @@ def test_of_two_nodes_alone_the_one_without_a_board_is_named_and_none_needs_a_wa
     monkeypatch.setattr(bmc, "check_boards", lambda *_: None)
     monkeypatch.setattr(remote_commands, "ask_node", lambda _, argv: ["softdog"] if "watchdog" in argv else [])
     assert run_command("ssi-failover", ["on", "--dry-run"], monkeypatch) == 0
-    (line,) = capsys.readouterr().err.splitlines()
+    (line,) = list_warnings(capsys)
     assert line.startswith("warning: node 2: needs manual fencing")
 
 

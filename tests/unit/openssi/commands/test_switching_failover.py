@@ -70,6 +70,7 @@ def test_root_failover_stays_off_when_the_login_is_lost(
     monkeypatch.setattr(enable, "find_root_device", lambda: SETTINGS.device)
     monkeypatch.setattr(enable, "keep_card", lambda _: signal.raise_signal(number))
     monkeypatch.setattr("openssi.cluster.membership.node_sets.living_nodes", lambda _: [1, 2])
+    monkeypatch.setattr(localboot, "release_boot_device", Mock(side_effect=Error("node 1: a write error")))
     assert call("ssi-failover on --witness 3", monkeypatch) == 130
     assert failover_settings.read_failover_settings(engine.root) is None
     warnings = capsys.readouterr().err
@@ -143,7 +144,7 @@ def test_root_failover_stays_off_while_the_answer_to_it_is_no(
     cluster_tree: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert call("ssi-failover on", monkeypatch) == 1
-    assert "ssi-create --root-failover yes" in capsys.readouterr().err
+    assert "(ssi-failover on --boot 1:/dev/DISK --boot 2:/dev/DISK" in capsys.readouterr().err
     assert failover_settings.read_failover_settings(cluster_tree) is None
 
 
