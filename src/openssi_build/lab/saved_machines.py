@@ -28,8 +28,8 @@ _NEW_PORT = (
 )
 
 
-def save_machines(lab: Lab, directory: Path) -> None:
-    """Write the machines of ``lab`` into ``directory``; they are paused meanwhile. Each that runs must be at its prompt."""
+def save_machines(lab: Lab, directory: Path, *, set_clocks: bool = True) -> None:
+    """Write the machines of ``lab`` into ``directory``; they are paused meanwhile. To ``set_clocks``, each that runs must be at its prompt."""
     commands = lab.list_running()
     machines = [lab.machines[number] for number in commands]
     for machine in machines:  # all before any is written: frames in flight are lost, and TCP repeats them
@@ -45,10 +45,10 @@ def save_machines(lab: Lab, directory: Path) -> None:
     _run_together([*_PACK, lab.directory / name, "-o", directory / f"{name}.zst"] for name in names)
     record = {"directory": str(lab.directory), "repo": str(lab.repo), "files": names, "commands": commands}
     files.write_file(directory / _RECORD, json.dumps(record, indent=1))
-    _continue(machines)
+    _continue(machines, set_clocks=set_clocks)
 
 
-def resume_machines(lab: Lab, directory: Path) -> None:
+def resume_machines(lab: Lab, directory: Path, *, set_clocks: bool = True) -> None:
     """Let private copies of the machines in ``directory`` run in ``lab``, which has none; raises Error if they are damaged."""
     names, commands = _read_record(lab, directory)
     _run_together([*_UNPACK, directory / f"{name}.zst", "-o", lab.directory / name] for name in names)
@@ -60,7 +60,7 @@ def resume_machines(lab: Lab, directory: Path) -> None:
     machines = [lab.machines[number] for number in commands]
     for machine in machines:
         _wait_for_state(machine, "paused")
-    _continue(machines)
+    _continue(machines, set_clocks=set_clocks)
     for number, argv in commands.items():
         if any(word.startswith("user,") for word in argv):  # it reaches the repository
             lab.machines[number].output(_NEW_PORT.format(host=HOST, port=lab.port), BOOT_S)
@@ -105,11 +105,11 @@ def _wait_for_state(machine: Machine, state: str, is_done: Callable[[], bool] = 
         time.sleep(0.02)
 
 
-def _continue(machines: Sequence[Machine]) -> None:
+def _continue(machines: Sequence[Machine], *, set_clocks: bool) -> None:
     """Let paused machines go on together, so that none misses another, and advance their clocks by the same time."""
     for machine in machines:
         machine.monitor("cont")
-    if machines:
+    if machines and set_clocks:
         seconds = machines[0].output("echo clock=$EPOCHSECONDS", BOOT_S).partition("clock=")[2].split()[0]
         line = f"date --set '{round(time.time()) - int(seconds)} seconds' >/dev/null"
         with ThreadPoolExecutor(len(machines)) as pool:
