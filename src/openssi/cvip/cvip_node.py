@@ -20,6 +20,7 @@ from openssi.core.network import listen_events
 from openssi.core.network.listening_sockets import first_client_port
 from openssi.core.network.network_links import list_links
 from openssi.cvip import cvip_address, cvip_state, open_ports, port_weights, virtual_server
+from openssi.cvip.conntrack_rules import ConntrackRules
 from openssi.cvip.followed_file import FollowedFile
 from openssi.cvip.server_pings import ServerPings
 from openssi.cvip.socket_looks import SocketLooks, choose_pause
@@ -47,6 +48,7 @@ class CvipNode:
         self._reports = open_ports.PortReports(number)
         self._settings_seen = 0
         self._first_client_port = first_client_port()
+        self._conntrack_rules = ConntrackRules(address, say)
         self._pings = ServerPings()
         self._ping_due = 0.0
         self._servers: list[str] = []  # whom the director pings
@@ -76,6 +78,7 @@ class CvipNode:
                 self._cluster.read_again()
                 cvip_address.set_arp_options(self._root)
                 self._place_address()
+                self._conntrack_rules.keep(wanted=self._directs)
                 with NodeDatagrams(self._cluster.content, self._number) as datagrams:
                     self._serve_cluster(self._cluster.content, datagrams, changes, looks)
 
@@ -143,6 +146,7 @@ class CvipNode:
         for command in cvip_address.placing_commands(self._address, None, list_links()):
             run.run(command, timeout=run.PATIENCE_S)
         virtual_server.update_table(self._root, self._address, {}, (), {})
+        self._conntrack_rules.keep(wanted=False)
         (self._root / cvip_state.FILE).unlink(missing_ok=True)
 
     def _follow(self, cluster: configuration.Cluster) -> None:
@@ -208,6 +212,7 @@ class CvipNode:
         if directs != self._directs:
             self._directs, self._announcements = directs, []
             self._place_address()
+            self._conntrack_rules.keep(wanted=directs)
 
     def _place_address(self) -> None:
         """Put the address on this node's card in its network, on the director, and on the loopback interface elsewhere.

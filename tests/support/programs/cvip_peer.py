@@ -2,6 +2,7 @@
 
 serve  be node NUMBER, for TCP and UDP
 udp    print the nodes that answer NUMBER datagrams, each once
+close  open NUMBER connections, print the nodes that answer, each once, and end the connections by FIN and RST in turn
 hold   open NUMBER connections; at once and at each SIGUSR1, print for each the node that answers, or - if it has ended
 """
 
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import signal
 import socket
+import struct
 import sys
 import threading
 from contextlib import suppress
@@ -59,6 +61,16 @@ def udp(address: tuple[str, int], number: int) -> None:
     print(*sorted(nodes))
 
 
+def close(address: tuple[str, int], number: int) -> None:
+    """Use and end ``number`` connections."""
+    nodes = set()
+    for turn in range(number):
+        with socket.create_connection(address) as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", turn % 2, 0))
+            nodes.add(ask(client))
+    print(*sorted(nodes))
+
+
 def hold(address: tuple[str, int], number: int) -> None:
     """Keep ``number`` connections for ever."""
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
@@ -69,4 +81,5 @@ def hold(address: tuple[str, int], number: int) -> None:
 
 
 if __name__ == "__main__":
-    {"serve": serve, "udp": udp, "hold": hold}[sys.argv[1]]((sys.argv[2], int(sys.argv[3])), int(sys.argv[4]))
+    roles = {"serve": serve, "udp": udp, "close": close, "hold": hold}
+    roles[sys.argv[1]]((sys.argv[2], int(sys.argv[3])), int(sys.argv[4]))
