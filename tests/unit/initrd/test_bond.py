@@ -57,6 +57,13 @@ def test_the_nics_of_the_node_and_no_others_become_ports(net: Path, bond: str, o
     assert {path.name: path.read_text().strip() for path in (net / "bond0/bonding").iterdir()} == options
 
 
+def test_a_bond_may_have_another_name(net: Path) -> None:
+    (net / "bond1/bonding").mkdir(parents=True)
+    _boot(net, f"{_PORTS} ssi.bond=active-backup,name=bond1,updelay=200")
+    assert sorted(path.name for path in (net / "bond1/bonding").iterdir()) == ["miimon", "mode", "updelay"]
+    assert list((net / "bond0/bonding").iterdir()) == []
+
+
 def test_a_nic_that_appears_late_becomes_a_port(net: Path) -> None:
     (net / "eth0").rename(net / ".late")
     assert _boot(net, f"{_PORTS} ssi.bond=802.3ad") == ["on bond0"]
