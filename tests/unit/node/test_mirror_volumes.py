@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.tools import HA_RUNTIME
+from support.tools import HA_RUNTIME, needs
 
 from openssi.core import run
 
@@ -25,6 +25,7 @@ def run_mirror(directory: Path, report: str, *words: str) -> tuple[int, str]:
     script = script.replace("/lib/failover/find-disk", "find_disk")
     for name in ("/dev/", "/etc/", "/proc/", "/run/ssi/"):
         script = script.replace(name, "./")
+    script = script.replace("/lib/failover/xpath", f"{HA_RUNTIME}/lib/failover/xpath")
     status, printed, _ = run.run_status(["sh", "-c", LAYER_TOOLS + script, "mirror", *words], cwd=directory)
     return status, printed.decode()
 
@@ -67,19 +68,23 @@ def test_the_served_copy_is_connected_again_only_if_it_has_given_up(state: str, 
         ("Secondary/Unknown ds:Outdated", 1, "fs/ext4/g", ""),
         ("Secondary/Unknown ds:Outdated", 1, "missing-g", ""),
         ("Secondary/Unknown ds:Outdated", 1, "unclean", ""),
+        ("Secondary/Unknown ds:Outdated", 1, "silent", ""),
         ("Secondary/Unknown ds:UpToDate", 1, "alone", ""),
     ],
 )
 def test_all_copies_of_a_node_are_discarded_or_none(
     state: str, server: int, sign: str, renewed: str, tmp_path: Path
 ) -> None:
+    needs("xsltproc")
     (tmp_path / "fs/ext4").mkdir(parents=True)
     for name in (sign, "renewed"):
         (tmp_path / name).touch()
     (tmp_path / "failover.conf").write_text("watchdog=5\n")
-    resource = '<resource id="root" resource_agent="root" role="Started" active="true" failed="false">'
-    node = f'<node name="node1" online="true" unclean="{str(sign == "unclean").lower()}"/>'
-    (tmp_path / "engine").write_text(f'{node}\n{resource}\n<node name="node{server}"/>\n')
+    # Neither the order of attributes nor the lines are those of Pacemaker 3.0.
+    resource = f'<resource failed="false" role="Started" id="root"><node id="{server}" name="node{server}"/></resource>'
+    node = f'<node unclean="{str(sign == "unclean").lower()}" online="true" name="node1"/>'
+    report = f"<pacemaker-result><nodes>{node}</nodes><resources>{resource}</resources></pacemaker-result>"
+    (tmp_path / "engine").write_text("" if sign == "silent" else report)
     status, calls = run_mirror(tmp_path, f" 0: cs:StandAlone ro:{state}/DUnknown\n", "discard", "2")
     assert (tmp_path / "renewed").read_text() == renewed
     assert [status == 0, "down root" in calls, not (tmp_path / sign).exists()] == [bool(renewed)] * 3
