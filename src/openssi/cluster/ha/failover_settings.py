@@ -88,6 +88,7 @@ class FailoverSettings:
     ``witnesses`` are further nodes that vote; ``witness_host`` is the address of a machine outside of the cluster that does, by
     corosync-qnetd(8). A node is given up after ``token_ms`` without a sign of life, and resets itself
     ``watchdog_s`` seconds after it has lost the majority. With ``reserve_disk``, the disk refuses what a lost node writes.
+    The server has ``nfs_threads``. It is fenced if it needs more than ``stop_s`` seconds to stop, or hangs for ``hang_s``.
     """
 
     device: str
@@ -97,14 +98,22 @@ class FailoverSettings:
     witness_host: str = ""
     reserve_disk: bool = False
     copies: tuple[Copy, ...] = ()
+    nfs_threads: int = 16  # as without failover; Linux takes 20 * (threads + 3) connections
+    stop_s: int = 300  # DRBD writes 30 GB over gigabit in that time
+    hang_s: int = 120  # as long as iscsid tries to log in again
 
     def __post_init__(self) -> None:
         if not _DEVICE.fullmatch(self.device):
             raise ValueError(f"key 'device': {self.device!r}: expected UUID=… of the root filesystem")
-        if not 1000 <= self.token_ms <= 60000:
-            raise ValueError(f"key 'token-ms': {self.token_ms}: expected 1000 to 60000")
-        if not 3 <= self.watchdog_s <= 60:
-            raise ValueError(f"key 'watchdog-s': {self.watchdog_s}: expected 3 to 60")
+        for key, value, least, most in (
+            ("token-ms", self.token_ms, 1000, 60000),
+            ("watchdog-s", self.watchdog_s, 3, 60),
+            ("nfs-threads", self.nfs_threads, 8, 1024),
+            ("stop-s", self.stop_s, 60, 3600),
+            ("hang-s", self.hang_s, 30, 3600),
+        ):
+            if not least <= value <= most:
+                raise ValueError(f"key '{key}': {value}: expected {least} to {most}")
         if self.witness_host:
             parse_ipv4(self.witness_host)
         if self.copies:
@@ -132,6 +141,9 @@ class FailoverSettings:
             f'witness-host = "{self.witness_host}"  # a quorum device outside the cluster\n'
             f"token-ms = {self.token_ms}  # a node that is silent 2.2 times this long is declared dead\n"
             f"watchdog-s = {self.watchdog_s}  # a node resets this long after losing quorum\n"
+            f"hang-s = {self.hang_s}  # another node takes over when a disk or the NFS server is silent this long\n"
+            f"stop-s = {self.stop_s}  # a node that needs longer to release the root is fenced\n"
+            f"nfs-threads = {self.nfs_threads}  # of the root's NFS server\n"
             f"reserve-disk = {str(self.reserve_disk).lower()}  # fence by SCSI-3 reservations: see ha-fencing in the manual\n"
         ) + "".join(copy.text for copy in self.copies)
 
@@ -281,14 +293,18 @@ def engine_files(cluster: Cluster, settings: FailoverSettings, templates: Path) 
 def _format_layer_settings(cluster: Cluster, settings: FailoverSettings, members: Sized, templates: Path) -> str:
     fixed = [
         *(cluster.service_address, settings.served_device, settings.token_ms, settings.watchdog_s),
-        *(settings.witness_host, settings.reserve_disk),
         *bmc.list_board_programs(bmc.read_boards(cluster.root), cluster.root),
+        *(settings.witness_host, settings.reserve_disk, settings.nfs_threads, settings.stop_s, settings.hang_s),
         *(path.read_text() for path in sorted(templates.glob("*.j2"))),
     ]
     patience = 3 * settings.token_ms // 1000 + 5  # seconds until a node knows that it is cut off
     lease = patience + settings.watchdog_s + 4  # of NFS: a member that is cut off is reset before others get its locks
     values = {
         "address": cluster.service_address,
+        "device": settings.served_device,
+        "nfs_threads": settings.nfs_threads,
+        "stop": settings.stop_s,
+        "hang": settings.hang_s,
         "patience": patience,
         "lease": lease,
         "grace": 2 * lease // 3 + 5,  # an idle client calls after two thirds of its lease

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from openssi.cluster.config.clustertab import Node
-from openssi.cluster.ha.failover_settings import IN_LAYER, MEMBERS, find_layer_root
+from openssi.cluster.ha.failover_settings import IN_LAYER, LAYER_SETTINGS, MEMBERS, find_layer_root
 from openssi.cluster.membership import serf
 from openssi.cluster.remote import parallel_commands
 from openssi.core import run
@@ -18,6 +19,8 @@ from openssi.core.errors import Error
 
 _ENDED = "engine-ended"  # by /lib/failover/stop
 _HANDOVER_S = 100.0  # as long as follow-root waits on the new init node
+_FIXED_STOP_S = 60  # of an HA runtime from before stop-s, which may still run
+_START_S = 40  # for the next server, after the longest stop
 _OWN_BANS = ("never-on-", "mirror")  # of a witness in cib.xml.j2, of an old copy by /lib/failover/mirror
 _UNFENCED, _SWITCHED_OFF = "unfenced.{}", "switched-off.{}"  # see fence_manual
 
@@ -129,6 +132,16 @@ def await_former_init_node(root: Path) -> list[str]:
         time.sleep(0.5)
 
 
+def _await_engine() -> None:
+    """Wait until the engine has nothing left to do, long enough for a server that takes all its time to stop; then Error."""
+    try:
+        stop = re.search(r"(?m)^stop=(\d+)$", (find_layer_root(Path("/")) / LAYER_SETTINGS).read_text())
+    except OSError:  # in-layer says why
+        stop = None
+    seconds = (int(stop[1]) if stop else _FIXED_STOP_S) + _START_S
+    run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", str(seconds)], timeout=seconds + run.PATIENCE_S)
+
+
 def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) -> str:
     """Move the root to the node ``target``, or to any other that can serve it, and return the line to print.
 
@@ -150,7 +163,7 @@ def move_root(able: Collection[int], target: Node | None, *, dry: bool = False) 
     command, destination = [IN_LAYER, "crm_resource", "--resource", "root"], ["--node", f"node{number}"]
     run.run([*command, "--move", *destination, "--lifetime", "PT10M"], timeout=run.PATIENCE_S)
     try:
-        run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", "100"], timeout=run.PATIENCE_S)
+        _await_engine()
     finally:
         # The root would move back when that node returns after a failure. An administrator's bans of other nodes stay.
         run.run([*command, "--clear", *destination], timeout=run.PATIENCE_S)
@@ -177,7 +190,7 @@ def set_standby(able: Collection[int], node: Node, standby: bool, *, dry: bool =
     if dry:
         return f"would be: {text}"
     run.run(standby_command(node.number, standby), timeout=run.PATIENCE_S)
-    run.run([IN_LAYER, "crm_resource", "--wait", "--timeout", "100"], timeout=run.PATIENCE_S)
+    _await_engine()
     return text
 
 
