@@ -1,4 +1,5 @@
-"""Power cuts, cut links, stopped engines and slow disks at random moments: nothing is lost, no lock is given twice, and two nodes never serve the root at once.
+"""Power cuts, cut links, stopped engines, slow and frozen disks at random moments, among HA nodes of unequal memory: nothing is lost, no
+lock is given twice, and two nodes never serve the root at once.
 
 `inv fuzz failover` runs this test with more losses and a seed of its own.
 """
@@ -9,13 +10,15 @@ import contextlib
 import random
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from support.cluster import package_chroot
 from support.ha import append_log, lost_server
-from support.ha.member_consoles import find_server, list_written, read_consoles, switch_all_off
+from support.ha.member_consoles import ask_layer, find_server, list_written, read_consoles, switch_all_off
 from support.ha.member_copies import replay_journal, wait_for_equal_copies
+from support.ha.member_disks import freeze_disk, limit_disk
 from support.ha.member_watch import Watch
 from support.tools import needs
 
@@ -30,6 +33,11 @@ from openssi_build.project import Project
 from openssi_build.upstream import chroot
 
 pytestmark = [pytest.mark.boot, pytest.mark.timeout(0)]
+
+HANG_S = 30
+# Linux derives nfsd's block size from the memory: the power of two below 1/4096 of it. That is 256 KiB here, and 128 KiB on the other
+# nodes. The first server has the larger one, with which the clients mount.
+MEMORY_MIB = {1: 1280}
 
 
 def cut_power(machine: Machine) -> None:
@@ -56,8 +64,7 @@ def stop_engine(machine: Machine) -> None:
 
 def slow_disk(machine: Machine) -> None:
     """Let the root's disk do two operations a second."""
-    limits = dict.fromkeys(("bps", "bps_rd", "bps_wr", "iops_rd", "iops_wr"), 0)
-    machine.monitor("block_set_io_throttle", device="disk", iops=2, **limits)
+    limit_disk(machine, iops=2)
 
 
 def mend(members: SmallMembers, number: int) -> None:
@@ -68,33 +75,40 @@ def mend(members: SmallMembers, number: int) -> None:
     if members.outside:
         machine.monitor("set_link", name="outside", up=True)
     if number in members.disks:
-        limits = dict.fromkeys(("bps", "bps_rd", "bps_wr", "iops", "iops_rd", "iops_wr"), 0)
-        machine.monitor("block_set_io_throttle", device="disk", **limits)
+        limit_disk(machine)
+
+
+def derive_block_size(machine: Machine) -> int:
+    """Return the block size that Linux would give nfsd on ``machine`` (nfsd_get_default_max_blksize in fs/nfsd/nfssvc.c)."""
+    (line,) = ask_layer(machine, "grep MemTotal /proc/meminfo")
+    return min(MIB, 1 << (int(line.split()[1]) // 4).bit_length() - 1)
 
 
 def list_losses(members: SmallMembers, number: int) -> list[Callable[[Machine], None]]:
     """Return what can befall node ``number``."""
     outside = [cut_witness, cut_link_and_witness] if members.outside else []
-    return [cut_power, cut_link, stop_engine, *([slow_disk] if number in members.disks else []), *outside]
+    return [cut_power, cut_link, stop_engine, *([slow_disk, freeze_disk] if number in members.disks else []), *outside]
 
 
 @pytest.fixture(params=["shared_disk", "copies_and_witness_host"])
 def members(project: Project, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[SmallMembers]:
-    """Three members with a shared disk, or two with copies of the root and a witness outside; both with the default times."""
+    """Three members with a shared disk, or two with copies of the root and a witness outside; both with the default times but hang-s."""
     needs("mmdebstrap", "qemu-system-x86_64", "vde_switch", "mke2fs")
     base, device = package_chroot.machine_base(project.root, project.cache), f"UUID={small_members.DISK}"
     with chroot.Chroot(base) as debian, Lab(tmp_path, tmp_path, nice=-10) as lab:
         if request.param == "shared_disk":
             disk = small_members.make_root(project, debian.path, tmp_path)
-            settings = FailoverSettings(device, (3,))
-            yield small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
+            settings = FailoverSettings(device, (3,), hang_s=HANG_S)
+            members = small_members.make_members(project, debian.path, settings, lab, {1: disk, 2: disk})
+            yield replace(members, memory_mib=MEMORY_MIB)
             return
         content = small_members.make_root(project, debian.path, tmp_path, small_members.list_nodes("ss"))
         disks = mirrored_disks.make_mirrored_disks(debian, tmp_path, content)
-        settings = FailoverSettings(device, copies=mirrored_disks.COPIES, witness_host=HOST)
+        settings = FailoverSettings(device, copies=mirrored_disks.COPIES, witness_host=HOST, hang_s=HANG_S)
         witness_host.make_witness_keys(debian)
         with contextlib.closing(witness_host.Qnetd(project.root, debian, tmp_path)):
-            yield small_members.make_members(project, debian.path, settings, lab, disks, [MIRROR_DRIVER])
+            members = small_members.make_members(project, debian.path, settings, lab, disks, [MIRROR_DRIVER])
+            yield replace(members, memory_mib=MEMORY_MIB)
 
 
 def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
@@ -104,6 +118,7 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
     lab, watch, count = members.lab, Watch(members), len(members.numbers)
     mirrored = members.disks[1] != members.disks[2]
     watch.wait_for_writers(count)
+    assert derive_block_size(lab.machines[1]) > derive_block_size(lab.machines[2])
     for number in range(seed, seed + times):
         chance = random.Random(number)
         for machine in set(lab.machines.values()) - set(watch.locks):
@@ -116,7 +131,7 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
         print(f"seed {number}: {loss.__name__} of node {victim}, node {server} serves the root", flush=True)
         loss(lab.machines[victim])
         # Long enough for a takeover, or not.
-        watch.pass_time(chance.uniform(1, 60))
+        watch.pass_time(chance.uniform(1, 60) + (HANG_S if loss is freeze_disk else 0))
         with contextlib.suppress(Error):  # it has ended
             mend(members, victim)
         watch.wait_for_writers(count)
@@ -133,3 +148,4 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
     entries = append_log.check_log(filesystem, read_consoles(lab))
     assert entries
     print(f"{times} losses, {watch.resets} resets, {len(written)} files written, appended: {dict(entries)}", flush=True)
+    print("writes lost: 0, locks given twice: 0, two servers at once: 0", flush=True)  # the first one fails this test

@@ -168,7 +168,7 @@ class SmallMembers:
     """The machines of ``lab``: they boot ``image``, and those in ``disks`` have one with the root, by number, and a ``further`` one.
 
     ``outside``: each has a second card, by which it reaches the host at 10.0.2.2. ``netdev``: another interconnect than the
-    lab's switch, as qemu's option has it.
+    lab's switch, as qemu's option has it. ``memory_mib``: by number, of those that have more than the least.
     """
 
     lab: Lab
@@ -179,13 +179,14 @@ class SmallMembers:
     outside: bool
     further: Mapping[int, Path] = field(default_factory=dict)
     netdev: str = ""
+    memory_mib: Mapping[int, int] = field(default_factory=dict)
 
     def start(self, number: int, word: str = "") -> Machine:
         """Switch the machine of node ``number`` on, with a further ``word`` for its boot image."""
         mac, console = machine_mac(number), host_architecture().console
         entry = f"ssi.node={number} ssi.mac={mac} ssi.ip=10.10.0.{number}/24 ssi.server=10.10.0.100 init=/init {word}"
         argv = [
-            *qemu_command(f"node{number}", memory_mib=640),
+            *qemu_command(f"node{number}", memory_mib=self.memory_mib.get(number, 640)),
             "-action", "reboot=shutdown,watchdog=reset", "-device", "i6300esb",
             "-kernel", str(self.kernel), "-initrd", str(self.image),
             "-append", f"console={console} quiet loglevel=6 {failover_settings.IN_MEMORY} {TCG_ARGUMENTS} {entry}",
