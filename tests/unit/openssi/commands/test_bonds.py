@@ -176,11 +176,11 @@ def _register_ports(root: Path) -> None:
 
 
 def _entry(root: Path, number: int) -> str:
-    """Return the kernel's line on the boot device of a node, from its MAC addresses on."""
+    """Return the initrd's arguments on the boot device of a node, from its MAC addresses on."""
     cluster = configuration.load_cluster(root)
     images = [replace(image, variant="failover") for image in kernel_images.find_kernel_images(root)]
     text = localboot.grub_configuration(cluster, cluster.node(number), images)
-    return " ".join(re.findall(r"ssi\.mac=.*", text)[0].split())
+    return " ".join(re.findall(r"ssi\.\S+", re.findall(r"ssi\.mac=.*", text)[0].replace(" openssi.", " ")))
 
 
 @pytest.mark.parametrize(
