@@ -147,6 +147,8 @@ def main(argv: Sequence[str]) -> int:
     switches = options.action == "off" or (options.action == "on" and not (root / failover_settings.SETTINGS).exists())
     # Only the init node knows whether the engine serves the root: others boot without it, or wait for the restart with it.
     if (switches or options.copy) and configuration.this_node_number(root) not in (None, first):
+        if options.boot and not options.dry_run:
+            raise Error("--boot: resets the other HA nodes, and would end this login", hint=f"type it on node {first}")
         return remote_commands.forward_command(first, ["ssi-failover", *argv])
     writes = options.action in ("on", "off", "update") and not options.dry_run
     # A lost login must not leave a node switched off, or root failover half on.

@@ -32,8 +32,9 @@ class Disk:
 
 
 def make_disks() -> dict[tuple[int, str], Disk]:
-    """Each node has an empty /dev/sda; node 1 has the root, node 2 a larger empty disk."""
+    """Each node has an empty /dev/sda; node 1 has the root, node 2 a larger empty disk, and the root's as /dev/sdc."""
     disks = {(number, "/dev/sda"): Disk(4000) for number in (1, 2, 3)}
+    disks |= {(2, "/dev/sdc"): Disk(8002, "dos"), (2, "/dev/sdc1"): Disk(8000, "ext4", "/dev/sdc")}
     return disks | {
         (1, "/dev/vda"): Disk(8002, "dos"),
         (1, ROOT): Disk(8000, "ext4", "/dev/vda"),
@@ -51,6 +52,7 @@ class Nodes:
     uefi: set[int] = field(default_factory=set)
     netbooting: set[int] = field(default_factory=set)
     down: set[int] = field(default_factory=set)
+    boot_disk: str = "/dev/sda"
     changes: list[str] = field(default_factory=list)
 
     def find(self, number: int, path: str) -> tuple[str, Disk]:
@@ -65,6 +67,7 @@ class Nodes:
         return {
             "name": path, "type": "part" if disk.parent else "disk", "size": disk.mib * 2**20, "ro": False, "wwn": disk.wwn,
             "pkname": disk.parent, "partlabel": disk.label, "partuuid": disk.parent and f"{number}-{path[5:]}", "mountpoint": None,
+            "tran": None, "model": None,
         } | ({"children": [self.describe(number, part) for part in parts]} if parts else {})  # fmt: skip
 
     def partition(self, number: int, path: str, table: str) -> None:
@@ -94,7 +97,9 @@ class Nodes:
         if "/sys/firmware/efi" in line:
             return ["UEFI" if number in self.uefi else "BIOS"]
         if "--match-token" in line:
-            return [ROOT] * (number in self.seeing)
+            return [{1: ROOT}.get(number, "/dev/sdc1")] * (number in self.seeing)
+        if "PKNAME" in line:
+            return [self.boot_disk]
         if "/proc/cmdline" in line:
             device = configuration.load_cluster(self.root).node(number).bootdev
             return ["BOOTIF=01" if number in self.netbooting else f"quiet openssi.device={device}"]

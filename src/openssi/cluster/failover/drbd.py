@@ -112,6 +112,11 @@ def _require_filesystem(volume: _Volume, first: int) -> None:
             )
 
 
+def require_volumes(cluster: Cluster, texts: Sequence[str]) -> None:
+    """Raise Error unless each of ``texts``, values of --copy, is for a filesystem that moves with the root."""
+    _parse_volumes(cluster, texts)
+
+
 def _parse_volumes(cluster: Cluster, texts: Sequence[str]) -> list[_Volume]:
     lines = [entry for entry in moved_filesystems.read_lines(cluster) if entry.device.startswith("UUID=")]
     volumes = {"/": _Volume("/")}

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from openssi.cluster.boot import localboot
 from openssi.cluster.config import configuration
-from openssi.cluster.failover import drbd, fence_trial, spare_disks, watchdogs
+from openssi.cluster.failover import drbd, enable, fence_trial, spare_disks, watchdogs
 from openssi.cluster.failover.setup_plan import NodePlan, SetupPlan
 from openssi.cluster.failover.spare_disks import BOOT, METADATA, REPLICA
 from openssi.cluster.ha import failover_settings, iscsi
@@ -29,6 +29,7 @@ def prepare_nodes(plan: SetupPlan, say: Say) -> list[str]:
     """
     copies = [_pin_copy(plan, text) for text in plan.more_copies]
     _load_watchdogs(plan, plan.nodes)
+    enable.require_reservations(plan.target.nodes, plan.settings)
     _allow_failover(plan)
     for node in plan.others:
         copies += _prepare_node(plan, node, say)

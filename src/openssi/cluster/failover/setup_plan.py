@@ -10,7 +10,7 @@ from openssi.cluster.config.clustertab import Node
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.failover import drbd, drbd_metadata, enable, spare_disks, watchdogs
 from openssi.cluster.failover.spare_disks import BOOT, BOOT_MIB, METADATA, MIB, REPLICA, Device
-from openssi.cluster.ha import bmc, failover_settings, moved_filesystems
+from openssi.cluster.ha import bmc, failover_settings, moved_filesystems, qdevice
 from openssi.cluster.ha.failover_settings import FailoverSettings
 from openssi.cluster.membership import node_sets
 from openssi.cluster.remote import remote_commands
@@ -89,11 +89,11 @@ def plan_setup(cluster: Cluster, settings: FailoverSettings, boots: Sequence[str
     root = spare_disks.inspect_device(first, enable.query_root_mount("SOURCE")["source"])
     nodes = []
     for number, path in sorted(paths.items()):
-        if replicas:
-            serves = number in replicas
-        else:
-            serves = number == first or (number not in settings.witnesses and _sees(number, settings.device))
+        roots = _find_roots(number, settings.device)
+        serves = number in replicas if replicas else _can_serve(cluster, settings, number, roots)
         devices = _inspect_devices(cluster, number, path, replicas.get(number, ()), root)
+        _require_spare(devices, roots, root)
+        _require_same_boot_disk(cluster.node(number), devices[BOOT])
         nodes.append(_plan_disks(cluster, NodePlan(number, serves, spare_disks.query_firmware(number), devices), root))
     _require_distinct(nodes)
     if sum(node.serves for node in nodes) < 2:
@@ -153,9 +153,44 @@ def _parse_replicas(cluster: Cluster, texts: Sequence[str], boots: Mapping[int, 
     return replicas
 
 
-def _sees(number: int, filesystem: str) -> bool:
+def _find_roots(number: int, filesystem: str) -> list[Device]:
+    """Return the partitions on which node ``number`` finds the root's ``filesystem``: one for each path to it."""
     script = 'blkid --cache-file /dev/null --match-token "$1" --output device || [ $? = 2 ]'
-    return bool(remote_commands.ask_node(number, ["sh", "-c", script, "sh", filesystem]))
+    paths = remote_commands.ask_node(number, ["sh", "-c", script, "sh", filesystem])
+    return [spare_disks.inspect_device(number, path) for path in paths if not path.startswith("/dev/mapper/")]
+
+
+def _can_serve(cluster: Cluster, settings: FailoverSettings, number: int, roots: Sequence[Device]) -> bool:
+    """Return the role of node ``number`` on shared storage; Error if the table wants it to serve what it does not see."""
+    if number in settings.witnesses and number != cluster.init_node.number:
+        return False
+    if cluster.node(number).initnode and not roots:
+        raise Error(
+            f"node {number}: is to serve the root filesystem, but does not see {settings.device}",
+            hint=f"attach that disk; or add --copy {number}:DISK for DRBD, or --witness {number}",
+        )
+    return bool(roots)
+
+
+def _require_spare(devices: Mapping[str, Device], roots: Sequence[Device], root: Device) -> None:
+    """Raise Error if one of ``devices`` is a partition of ``roots``, or has one. On other nodes than the first it looks unused."""
+    for purpose, device in devices.items():
+        if (purpose, device) != (REPLICA, root) and any(device.path in (part.path, part.disk) for part in roots):
+            raise Error(
+                f"{device}: has the root filesystem",
+                hint="name another disk; for a former DRBD replica see README.drbd, Disable failover",
+            )
+
+
+def _require_same_boot_disk(node: Node, named: Device) -> None:
+    """Raise Error if ``node`` has its boot device on another disk than the ``named`` one: sda may be sdb after a reset."""
+    script = '! found=$(findfs "$1") || lsblk --noheadings --nodeps --paths --output PKNAME "$found"'
+    for disk in remote_commands.ask_node(node.number, ["sh", "-c", script, "sh", node.bootdev]) if node.bootdev else ():
+        if disk != named.disk:
+            raise Error(
+                f"{named}: the boot device of this node is on {disk}",
+                hint=f"names of disks change at a boot; to give that one up: ssi-chnode {node.number} --device none",
+            )
 
 
 def _inspect_devices(
@@ -193,7 +228,7 @@ def _plan_disks(cluster: Cluster, node: NodePlan, root: Device) -> NodePlan:
                 f"{device}: the boot record of {root.disk} starts the cluster without root failover",
                 hint="take another disk, or a stick",
             )
-        elif device != root and (purpose, device.content) != (METADATA, ("drbd",)):
+        elif device != root and (device.content != ("drbd",) or device != node.devices.get(METADATA, device)):
             internal = 0 if METADATA in node.devices else needed[METADATA]
             spare_disks.require_empty(device, needed.get(purpose, root.mib + internal))
     sizes = {disk: spare_disks.plan_partitions(disk, parts, node.firmware) for disk, parts in wanted.items()}
@@ -218,6 +253,9 @@ def _check_members(plan: SetupPlan) -> None:
     target, settings = plan.target, plan.settings
     members = failover_settings.list_members(target, settings)
     bonded_nodes.require_ha_interconnect(target, members)
+    if settings.witness_host:
+        qdevice.fetch_witness_keys(target.root, settings.witness_host, lambda _: None, dry=True)
+    drbd.require_volumes(target, plan.more_copies)
     if not plan.is_replicated:
         enable.require_shared_disk(members, settings.device)
         moved_filesystems.list_moved(target, members, settings)
@@ -238,6 +276,8 @@ def describe_setup(plan: SetupPlan) -> Iterator[str]:
         yield f"  node {node.number}: {role}; {node.firmware}{watchdog if node.watchdog else ''}"
         yield from (f"    {line}" for line in _describe_devices(node, is_first=node.number == first))
     yield from (f"  DRBD replica: {text}" for text in plan.more_copies)
+    if by_hand := [node.number for node in failover_settings.list_fenced_by_hand(plan.target, plan.settings)]:
+        yield f"Node {format_ranges(by_hand)}: {failover_settings.BY_HAND}. Failover will wait for you."
     how = "reset by watchdog" if plan.others[0].watchdog else "rebooted"
     others = format_ranges([node.number for node in plan.others])
     yield f"Node {others}: {how} now, which ends all programs there, and expected back from the boot device."
@@ -248,10 +288,15 @@ def describe_setup(plan: SetupPlan) -> Iterator[str]:
 
 def list_last_steps(plan: SetupPlan) -> Iterator[str]:
     """Yield the lines that say what is left to the administrator when root failover is enabled by ``plan``."""
-    if plan.first.firmware == "BIOS":
+    if plan.first.firmware == "BIOS" or not _has_boot_entry(plan.first.number):
         device = plan.first.devices[BOOT].path
-        yield f"node {plan.first.number}: while it restarts, put {device} first in the boot order of its BIOS"
+        yield f"node {plan.first.number}: while it restarts, put {device} first in the boot order of its firmware"
     yield "now type: ssi-shutdown -r"
+
+
+def _has_boot_entry(number: int) -> bool:
+    entries = remote_commands.ask_node(number, ["sh", "-c", "efibootmgr || true"])
+    return any(" OpenSSI" in entry for entry in entries)
 
 
 def _describe_devices(node: NodePlan, *, is_first: bool) -> Iterator[str]:
@@ -264,5 +309,5 @@ def _describe_devices(node: NodePlan, *, is_first: bool) -> Iterator[str]:
             fate = "its files stay" if device.content else "empty, is formatted"
         else:
             fate = "the root filesystem" if is_first and purposes == [REPLICA] else "is overwritten"
-        size = f"{device.mib * MIB / 10**9:.1f} GB"
+        size = f"{device.mib * MIB / 10**9:.1f} GB {device.make}".strip()
         yield f"{device.path} ({size}, {fate}): {', '.join(names[purpose] for purpose in purposes)}"

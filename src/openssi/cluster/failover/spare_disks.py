@@ -15,7 +15,7 @@ _GRUB = "grub"  # BIOS: for core.img
 BOOT_MIB = range(128, 1025)  # the least that serves, and the most that is taken of a disk
 _TABLE_MIB = 2  # GPT, at both ends
 _TYPES = {_GRUB: "21686148-6449-6E6F-744E-656564454649"}
-_COLUMNS = "NAME,TYPE,SIZE,RO,WWN,PKNAME,PARTLABEL,PARTUUID,MOUNTPOINT"
+_COLUMNS = "NAME,TYPE,SIZE,RO,WWN,PKNAME,PARTLABEL,PARTUUID,MOUNTPOINT,TRAN,MODEL"
 # A BIOS runs any first sector that ends like a partition table. Until GRUB is there it gets int 0x18, "try the next device".
 # Some start only from a disk with an active partition. udev reads the table when the lock is free.
 _PARTITION = r"""set -e
@@ -37,7 +37,7 @@ class Device:
     """A disk or a partition of ``node``, on the whole ``disk``; ``content`` has the signatures on it, and what uses it.
 
     ``lasting_path`` names a partition after the next boot, too. ``own`` has such paths, by purpose, if partition_disk() has made all partitions.
-    ``identity`` is equal on all nodes that reach the device, or empty.
+    ``identity`` is equal on all nodes that reach the device, or empty. ``make`` helps a person to tell which disk it is.
     """
 
     node: int
@@ -48,6 +48,7 @@ class Device:
     lasting_path: str = ""
     identity: str = ""
     own: Mapping[str, str] = field(default_factory=dict, hash=False)
+    make: str = ""
 
     @property
     def is_whole(self) -> bool:
@@ -88,6 +89,7 @@ def inspect_device(number: int, path: str) -> Device:
         _lasting_path(found),
         f"{found['wwn']} {found['partuuid']}" if found["wwn"] else "",
         own if is_own else {},
+        " ".join(word for word in (found["tran"], found["model"]) if word),
     )
 
 
@@ -102,10 +104,9 @@ def _lasting_path(found: Mapping[str, str]) -> str:
 def require_empty(device: Device, mib: int) -> None:
     """Raise Error unless ``device`` has ``mib`` MiB, and nothing on them."""
     if device.content:
-        remedy = "name a partition of it; or, if" if device.is_whole else "if"
         raise Error(
             f"{device}: has data ({', '.join(device.content)})",
-            hint=f"{remedy} nobody needs them: onnode {device.node} wipefs --all {device.path}",
+            hint="name another; shared storage looks unused, too: only if no node needs it, erase it with wipefs --all",
         )
     if device.mib < mib:
         raise Error(f"{device}: has {device.mib} MiB: expected {mib}", hint="name a larger one")

@@ -16,7 +16,7 @@ from openssi.cluster.boot import localboot
 from openssi.cluster.config import configuration
 from openssi.cluster.failover import drbd, failover_update
 from openssi.cluster.ha import failover_settings
-from openssi.core import prompt
+from openssi.core import files, prompt
 from openssi.core.errors import Error
 from openssi_build.lab.small_members import list_nodes
 
@@ -41,11 +41,14 @@ def test_the_others_come_back_from_their_devices_before_the_first_node_is_touche
     cluster = configuration.load_cluster(nodes.root)
     assert list(cluster.root_capable) == [1, 2] and cluster.settings.root_failover
     assert failover_settings.read_failover_settings(nodes.root) == replace(SETTINGS, watchdog_s=10)
-    assert capsys.readouterr().out.endswith("first in the boot order of its BIOS\nnow type: ssi-shutdown -r\n")
+    assert capsys.readouterr().out.endswith("first in the boot order of its firmware\nnow type: ssi-shutdown -r\n")
 
 
-def test_two_nodes_need_no_watchdog(nodes, monkeypatch):
+def test_two_nodes_need_no_watchdog(nodes, monkeypatch, capsys):
+    nodes.uefi = {1}  # and its firmware takes no entry
     assert call("ssi-failover on --boot 1:/dev/sda --boot node2:/dev/sda --yes", monkeypatch) == 0
+    printed = capsys.readouterr().out
+    assert "Node 1-2: needs manual fencing" in printed and "put /dev/sda first in the boot order" in printed
     assert "2: reboot" in nodes.changes and "2: watchdog" not in nodes.changes
 
 
@@ -91,7 +94,11 @@ def share_a_disk(nodes: Nodes) -> None:
         ),
         (ON, lambda nodes: nodes.disks.update({(3, "/dev/sda"): Disk(100)}), "has 100 MiB: expected 131"),
         (ON, share_a_disk, "node 2: /dev/sda: is the same as node 1: /dev/sda"),
-        (ON.replace("1:/dev/sda", "1:/dev/vda"), None, "node 1: /dev/vda: has data"),
+        (ON.replace("1:/dev/sda", "1:/dev/vda"), None, "node 1: /dev/vda: has the root filesystem"),
+        (ON.replace("2:/dev/sda", "2:/dev/sdc"), None, "node 2: /dev/sdc: has the root filesystem (name another"),
+        (f"{ON} --copy 2:/dev/sdc1", None, "node 2: /dev/sdc1: has the root filesystem"),
+        (f"{ON} --copy 2:/dev/vda --copy /srv=2:/dev/a:/dev/b", None, "expected a line for /srv"),
+        (ON, lambda nodes: files.write_file(nodes.root / "run/ssi/nodenum", "2\n"), "(type it on node 1)"),
         (
             ON.replace("1:/dev/sda", "1:/dev/vda2"),
             lambda nodes: nodes.disks.update({(1, "/dev/vda2"): Disk(500, "", "/dev/vda")}),
@@ -110,6 +117,7 @@ def share_a_disk(nodes: Nodes) -> None:
 )
 def test_what_cannot_work_is_refused_before_anything_changes(line, prepare, says, nodes, monkeypatch, capsys):
     if prepare:
+        (nodes.root / "run/ssi").mkdir(parents=True, exist_ok=True)
         prepare(nodes)
     before = machine_tree.picture(nodes.root)
     assert call(f"{line} --yes", monkeypatch) == 1
@@ -142,7 +150,13 @@ def test_the_command_is_repeated_after_a_node_has_come_back_from_the_network(nod
     assert call(f"{ON} --yes", monkeypatch) == 1
     assert "node 3: is back, but not from /dev/sda" in capsys.readouterr().err
     assert not [change for change in nodes.changes if change.startswith("1") or "HA" in change]
-    nodes.netbooting = set()
+    nodes.netbooting, nodes.boot_disk = set(), "/dev/sdb"
+    assert call(f"{ON} --yes", monkeypatch) == 1
+    assert "node 2: /dev/sda: the boot device of this node is on /dev/sdb" in capsys.readouterr().err
+    nodes.boot_disk, nodes.seeing = "/dev/sda", {1}
+    assert call(f"{ON} --yes", monkeypatch) == 1
+    assert "node 2: is to serve the root filesystem, but does not see" in capsys.readouterr().err
+    nodes.seeing = {1, 2}
     assert call(f"{ON} --yes", monkeypatch) == 0
     assert nodes.changes.count("3: partition /dev/sda") == nodes.changes.count("3: mkfs.ext4") == 1
     assert call(f"{ON} --yes", monkeypatch) == 1
