@@ -121,6 +121,9 @@ def test_the_drill_moves_the_root_and_fences_each_node_also_the_one_where_it_is_
             assert not re.search(r"^(?:move|fence) .* failed: .*|^ssi-failover: error", machine.text, re.MULTILINE)
             if not machine.running:
                 resets.append(number)
+                # A real machine is slower than its fence. One that is back sooner is reset once more.
+                other = 2 if number == 1 else 1
+                members.until("ssi-failover 2>&1 | grep -c 'is fencing'", r"^0$", BOOT_S, on=other)
                 members.switch_on(number, "own")
         return 3 in resets
 
