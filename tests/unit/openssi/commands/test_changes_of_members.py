@@ -149,7 +149,7 @@ def test_a_witness_that_is_replaced_before_the_first_start_loses_the_engine(
     monkeypatch.setattr(enable, "keep_card", lambda _: None)
     assert call("ssi-chnode 4 --device UUID=4", monkeypatch) == 0
     assert call("ssi-failover on --witness 4", monkeypatch) == 0
-    assert engine.asked("boot device") == [4, 1, 2, 4, 3]
+    assert engine.asked("boot device") == [4, 4, 1, 2, 3]
 
 
 def test_a_join_that_has_failed_is_finished_when_it_is_repeated(
