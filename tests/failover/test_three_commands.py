@@ -98,6 +98,10 @@ def test_three_commands_with_shared_storage_survive_a_power_cut(members: Members
 def test_three_commands_with_drbd_and_a_uefi_node_survive_a_power_cut(members: Members) -> None:
     members.mirrored = True
     members.resume(own_disks)
+    # The root fills the first disk to its last sector: an equal one has no space for a GPT.
+    members.lab.machines[2].monitor(
+        "block_resize", device="shared", size=members.disk(1, "shared").stat().st_size + 2**23
+    )
     members.lab.machines[3].kill()
     members.uefi[3] = machines.uefi_words(members.lab.directory / "variables.fd")
     members.switch_on(3, "card")

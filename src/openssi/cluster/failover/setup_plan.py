@@ -203,7 +203,11 @@ def _inspect_devices(
     if is_first and replica and devices[REPLICA] != root:
         raise Error(f"{devices[REPLICA]}: expected the root filesystem, {root.path}", hint="leave this --copy out")
     if len(replica) == 1 and not (is_first and drbd_metadata.is_converted(cluster.root)):
-        if disks := [devices[purpose] for purpose in (REPLICA, BOOT) if devices[purpose].is_whole]:
+        needed = _count_needs(root)
+        # Of two equal disks, the second may have space for the replica alone.
+        is_roomy = devices[REPLICA].mib >= needed[REPLICA] + needed[METADATA] + spare_disks.TABLE_MIB
+        purposes_by_choice = (REPLICA, BOOT) if is_roomy else (BOOT, REPLICA)
+        if disks := [devices[purpose] for purpose in purposes_by_choice if devices[purpose].is_whole]:
             devices[METADATA] = disks[0]
         elif is_first:
             raise Error(
@@ -213,14 +217,19 @@ def _inspect_devices(
     return devices
 
 
+def _count_needs(root: Device) -> dict[str, int]:
+    """Return the least MiB by purpose, for the partition ``root``."""
+    replica = -(-root.size // MIB)
+    return {BOOT: BOOT_MIB[0], REPLICA: replica, METADATA: replica // _MIB_PER_METADATA_MIB + _SPARE_METADATA_MIB}
+
+
 def _plan_disks(cluster: Cluster, node: NodePlan, root: Device) -> NodePlan:
     """Return ``node`` with its partitions; Error if a device is too small, or has data."""
-    replica_mib = root.mib + 1  # that is rounded down
-    needed = {BOOT: BOOT_MIB[0], METADATA: replica_mib // _MIB_PER_METADATA_MIB + _SPARE_METADATA_MIB}
+    needed = _count_needs(root)
     wanted: dict[Device, dict[str, int]] = {}
     for purpose, device in node.devices.items():
         if device.is_whole:
-            wanted.setdefault(device, {})[purpose] = needed.get(purpose, replica_mib)
+            wanted.setdefault(device, {})[purpose] = needed[purpose]
         elif purpose == BOOT and device.content:
             localboot.stable_device_name(cluster, cluster.node(node.number), device.path)
         elif purpose == BOOT and node.firmware == "BIOS" and (device.node, device.disk) == (root.node, root.disk):
@@ -230,7 +239,7 @@ def _plan_disks(cluster: Cluster, node: NodePlan, root: Device) -> NodePlan:
             )
         elif device != root and (device.content != ("drbd",) or device != node.devices.get(METADATA, device)):
             internal = 0 if METADATA in node.devices else needed[METADATA]
-            spare_disks.require_empty(device, needed.get(purpose, root.mib + internal))
+            spare_disks.require_empty(device, root.mib + internal if purpose == REPLICA else needed[purpose])
     sizes = {disk: spare_disks.plan_partitions(disk, parts, node.firmware) for disk, parts in wanted.items()}
     return replace(node, partitions=sizes)
 
@@ -309,5 +318,5 @@ def _describe_devices(node: NodePlan, *, is_first: bool) -> Iterator[str]:
             fate = "its files stay" if device.content else "empty, is formatted"
         else:
             fate = "the root filesystem" if is_first and purposes == [REPLICA] else "is overwritten"
-        size = f"{device.mib * MIB / 10**9:.1f} GB {device.make}".strip()
+        size = f"{device.size / 10**9:.1f} GB {device.make}".strip()
         yield f"{device.path} ({size}, {fate}): {', '.join(names[purpose] for purpose in purposes)}"

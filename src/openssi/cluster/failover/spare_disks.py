@@ -13,7 +13,7 @@ MIB = 2**20
 BOOT, METADATA, REPLICA = "boot", "metadata", "replica"  # what a partition is for
 _GRUB = "grub"  # BIOS: for core.img
 BOOT_MIB = range(128, 1025)  # the least that serves, and the most that is taken of a disk
-_TABLE_MIB = 2  # GPT, at both ends
+TABLE_MIB = 2  # GPT, at both ends
 _TYPES = {_GRUB: "21686148-6449-6E6F-744E-656564454649"}
 _COLUMNS = "NAME,TYPE,SIZE,RO,WWN,PKNAME,PARTLABEL,PARTUUID,MOUNTPOINT,TRAN,MODEL"
 # A BIOS runs any first sector that ends like a partition table. Until GRUB is there it gets int 0x18, "try the next device".
@@ -43,12 +43,17 @@ class Device:
     node: int
     path: str
     disk: str
-    mib: int
+    size: int  # bytes
     content: tuple[str, ...] = ()
     lasting_path: str = ""
     identity: str = ""
     own: Mapping[str, str] = field(default_factory=dict, hash=False)
     make: str = ""
+
+    @property
+    def mib(self) -> int:
+        """Its whole MiB."""
+        return self.size // MIB
 
     @property
     def is_whole(self) -> bool:
@@ -84,7 +89,7 @@ def inspect_device(number: int, path: str) -> Device:
         number,
         found["name"],
         found["pkname"] if found["type"] == "part" else found["name"],
-        found["size"] // MIB,
+        found["size"],
         tuple(dict.fromkeys(word.strip() for word in (*signatures, *users) if word)),
         _lasting_path(found),
         f"{found['wwn']} {found['partuuid']}" if found["wwn"] else "",
@@ -119,9 +124,9 @@ def plan_partitions(disk: Device, wanted: Mapping[str, int], firmware: str) -> d
     """
     sizes = ({_GRUB: 1} if BOOT in wanted and firmware == "BIOS" else {}) | dict(wanted)
     if disk.own.keys() != sizes.keys():
-        require_empty(disk, sum(sizes.values()) + _TABLE_MIB)
+        require_empty(disk, sum(sizes.values()) + TABLE_MIB)
     if BOOT in sizes:
-        sizes[BOOT] = min(BOOT_MIB[-1], sizes[BOOT] + disk.mib - sum(sizes.values()) - _TABLE_MIB)
+        sizes[BOOT] = min(BOOT_MIB[-1], sizes[BOOT] + disk.mib - sum(sizes.values()) - TABLE_MIB)
     return sizes
 
 

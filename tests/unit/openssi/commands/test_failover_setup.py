@@ -53,15 +53,20 @@ def test_two_nodes_need_no_watchdog(nodes, monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(
-    ("place", "copy"),
+    ("place", "mib", "copy"),
     [
-        ("/dev/vda", "2:/dev/disk/by-partuuid/2-vda1:/dev/disk/by-partuuid/2-vda2"),
-        ("/dev/sda", "2:/dev/disk/by-partuuid/2-sda3:/dev/disk/by-partuuid/2-sda4"),
+        (
+            "/dev/vda",
+            8002,
+            "2:/dev/disk/by-partuuid/2-vda1:/dev/disk/by-partuuid/2-sda3",
+        ),  # as large as the first node's
+        ("/dev/vda", 9000, "2:/dev/disk/by-partuuid/2-vda1:/dev/disk/by-partuuid/2-vda2"),
+        ("/dev/sda", 9000, "2:/dev/disk/by-partuuid/2-sda3:/dev/disk/by-partuuid/2-sda4"),
     ],
 )
-def test_drbd_is_one_option_more_and_the_root_need_not_shrink(place, copy, nodes, monkeypatch):
+def test_drbd_is_one_option_more_and_the_root_need_not_shrink(place, mib, copy, nodes, monkeypatch):
     nodes.seeing = {1}
-    nodes.disks[2, "/dev/sda"].mib = 9000
+    nodes.disks[2, place].mib = mib
     monkeypatch.setattr(drbd, "find_copies", find_copies := Mock(side_effect=Error("enough")))
     assert call(f"{ON} --copy 2:{place} --yes", monkeypatch) == 1
     assert find_copies.call_args.args[2] == [copy, "1:/dev/disk/by-partuuid/1-vda1:/dev/disk/by-partuuid/1-sda3"]
