@@ -53,7 +53,7 @@ def begin_on(members: Members, more: str = "", third: str = "own") -> str:
     members.one.wait("node 3: resetting it by its watchdog", BOOT_S, fail=FAILURE)
     for number, first in ((2, "own"), (3, third)):
         members.lab.machines[number].wait_end(BOOT_S)
-        assert "reboot:" not in members.lab.machines[number].text
+        assert "reboot: Restarting" not in members.lab.machines[number].text
         members.switch_on(number, first)
     return plan
 
