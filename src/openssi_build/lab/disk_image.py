@@ -210,7 +210,7 @@ def _customize(machine: DiskDescription) -> str:
             f'mkdir -p "$1/boot/grub/{grub}" "$1/lab"',
             f'cp "$1"/usr/lib/grub/{grub}/*.mod "$1"/usr/lib/grub/{grub}/*.lst "$1/boot/grub/{grub}/"',
             'v=$(basename "$1"/boot/vmlinuz-*); v=${v#vmlinuz-}',
-            f'printf "set root=(hd0,msdos1)\\nlinux /boot/vmlinuz-%s root=LABEL=root ro console={machine.platform.console},115200 {TCG_ARGUMENTS}\\n'
+            f'printf "search --no-floppy --label --set=root root\\nlinux /boot/vmlinuz-%s root=LABEL=root ro console={machine.platform.console},115200 {TCG_ARGUMENTS}\\n'
             'initrd /boot/initrd.img-%s\\nboot\\n" "$v" "$v" >"$1/boot/grub/grub.cfg"',
             'rm -f "$1"/etc/ssh/ssh_host_* "$1/etc/machine-id" "$1"/var/cache/apt/*.bin',
             # as on a machine that has booted since it was installed: systemd does not set up everything once more
