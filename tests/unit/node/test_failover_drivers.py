@@ -168,3 +168,11 @@ def test_a_driver_is_found_for_a_node_without_a_watchdog(present, printed, tmp_p
     files.write_file(tmp_path / "modprobe", f'#!/bin/sh\n[ "$5" = platform:iTCO_wdt ] || exit\n{lines}', mode=0o755)
     environment = {"OPENSSI_ROOT": str(tmp_path), "PATH": f"{tmp_path}:{run.PATH}"}
     assert run.output([PROGRAM.with_name("find-watchdog")], env=environment) == printed
+
+
+def test_the_driver_of_a_second_watchdog_is_not_named(tmp_path):
+    make_watchdog(tmp_path, "iTCO_wdt", ["iTCO_wdt", "i6300esb"])
+    first = tmp_path / "sys/class/watchdog/watchdog0"
+    first.rename(first.with_name("watchdog1"))
+    first.mkdir()
+    assert run.output([PROGRAM, "watchdog"], env={"OPENSSI_ROOT": str(tmp_path), "PATH": run.PATH}) == b"i6300esb\n"

@@ -343,3 +343,14 @@ def test_uefi_has_one_entry_for_the_device_of_an_ha_node(wanted, present, calls,
     entries = DEBIAN_ENTRY + rf"Boot000A* OpenSSI\tHD(1,GPT,{present},0x800,0x100)\n" * bool(present)
     assert bench.call("/dev/sda1", *files, BOOT_ENTRY=wanted, ENTRIES=entries, PART_ENTRY_UUID="aa-bb")[0] == 0
     assert [line for line in bench.log() if line.startswith("--")] == calls
+
+
+def test_a_menu_without_kernels_takes_images_and_keys_off_the_device(bench, files):
+    key = bench.root / "boot/openssi-initrd.img-failover-key"
+    key.write_text("secret")
+    files[0].write_text(files[0].read_text().replace("6.12.2\n}", f"6.12.2 /{key.name}\n}}"))
+    bench.uefi()
+    assert bench.call("/dev/sda1", *files, key)[0] == 0 and key.name in bench.names()
+    files[0].write_text(files[0].read_text().partition("set timeout")[0] + "exit\n")
+    assert bench.call("/dev/sda1", files[0])[0] == 0
+    assert [name for name in bench.names() if not name.startswith("EFI/")] == []
