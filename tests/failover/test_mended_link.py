@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(3600)]
 
 FOLLOW = (
     "tail -q -n {lines} -F /var/log/corosync.log /var/log/sbd.log /var/log/pacemaker/pacemaker.log | "
-    'while read -r line; do case $line in *" info: "*) ;; *) echo "<5>log: $line" >/dev/kmsg ;; esac; done'
+    'while read -r line; do echo "<5>log: $line" >/dev/kmsg; done'
 )
 AFTERWARDS_S = 15  # three times what a watchdog takes
 
