@@ -148,4 +148,6 @@ def test_whatever_fails_nothing_is_lost_and_one_node_serves_the_root(
     entries = append_log.check_log(filesystem, read_consoles(lab))
     assert entries
     print(f"{times} losses, {watch.resets} resets, {len(written)} files written, appended: {dict(entries)}", flush=True)
-    print("writes lost: 0, locks given twice: 0, two servers at once: 0", flush=True)  # the first one fails this test
+    print(
+        "no write was lost, no lock was given twice, and no two nodes served the root at once", flush=True
+    )  # the first one fails this test
