@@ -35,9 +35,7 @@ def shared_storage(members: Members) -> None:
 def own_disks(members: Members) -> None:
     """Node 2 has empty disks. The caller sets ``mirrored``."""
     members.resume(node_3)
-    members.insert_empty_disk("shared")
-    members.insert_empty_disk("home")
-    members.add_machine(2)
+    members.add_machine_with_own_disks()
 
 
 def is_blank(members: Members, number: int) -> bool:

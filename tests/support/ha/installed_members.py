@@ -45,6 +45,12 @@ class Members(Tour, InstalledMembers):
         assert self.mirrored
         empty(self.disk(2, name), self.disk(1, name).stat().st_size)
 
+    def add_machine_with_own_disks(self) -> None:
+        """Add node 2, with an empty disk for each copy."""
+        self.insert_empty_disk("shared")
+        self.insert_empty_disk("home")
+        self.add_machine(2)
+
     def prepare_failover(self, home: str) -> None:
         """Give each node a watchdog and a boot device; nodes 1 and 2 are to serve the root, and /home from the device ``home``."""
         self.ok("ssi-create --yes --root-failover yes")

@@ -28,9 +28,7 @@ def two_nodes(members: Members) -> None:
 def two_nodes_with_own_disks(members: Members) -> None:
     """Nodes 1 and 2; the second has empty disks, for DRBD. The caller sets ``mirrored``."""
     members.resume(first_node)
-    members.insert_empty_disk("shared")
-    members.insert_empty_disk("home")
-    members.add_machine(2)
+    members.add_machine_with_own_disks()
 
 
 def three_servers(members: Members) -> None:

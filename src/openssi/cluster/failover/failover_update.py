@@ -89,8 +89,7 @@ def plan_failover_update(
         enable.require_shared_disk(members, filesystem)
     if not dry:  # it writes a key to the disk, and removes it
         enable.require_reservations(members, settings)
-    boards = bmc.read_boards(cluster.root)
-    bmc.check_boards(numbers, [board for board in boards if board.node in numbers])
+    bmc.check_member_boards(cluster.root, numbers)
     for node in failover_settings.list_fenced_by_hand(cluster, settings):
         warn(f"node {node.number}: {failover_settings.BY_HAND} (see ha-fencing in the manual)")
     return FailoverUpdate(cluster, settings, members, drivers, moved, running, reason)

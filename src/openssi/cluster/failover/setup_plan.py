@@ -82,11 +82,12 @@ def plan_setup(cluster: Cluster, settings: FailoverSettings, boots: Sequence[str
     """
     enable.require_shared_boot(cluster.root)
     paths = _parse_boots(cluster, settings, boots)
-    replicas = _parse_replicas(cluster, [text for text in copies if not _is_for_another(text)], paths)
+    source = enable.query_root_mount("SOURCE")["source"]
+    replicas = _parse_replicas(cluster, [text for text in copies if not _is_for_another(text)], paths, source)
     if copies and not replicas:
         raise Error("--copy: expected one for the root filesystem, too", hint="--copy NODE:DISK")
     first = cluster.init_node.number
-    root = spare_disks.inspect_device(first, enable.query_root_mount("SOURCE")["source"])
+    root = spare_disks.inspect_device(first, source)
     nodes = []
     for number, path in sorted(paths.items()):
         roots = _find_roots(number, settings.device)
@@ -136,8 +137,10 @@ def _parse_boots(cluster: Cluster, settings: FailoverSettings, texts: Sequence[s
     return paths
 
 
-def _parse_replicas(cluster: Cluster, texts: Sequence[str], boots: Mapping[int, str]) -> dict[int, list[str]]:
-    """Return by node the replica of the root, and its metadata if they are named; that of the first node need not be."""
+def _parse_replicas(
+    cluster: Cluster, texts: Sequence[str], boots: Mapping[int, str], source: str
+) -> dict[int, list[str]]:
+    """Return by node the replica of the root, and its metadata if they are named; the first node's, ``source``, need not be."""
     replicas: dict[int, list[str]] = {}
     for text in texts:
         _, number, paths = drbd.split_place(cluster, text)
@@ -147,7 +150,7 @@ def _parse_replicas(cluster: Cluster, texts: Sequence[str], boots: Mapping[int, 
             raise Error(f"--copy {text}: node {number} has no boot device", hint=f"add --boot {number}:DEVICE")
         replicas[number] = paths
     if replicas:
-        replicas.setdefault(cluster.init_node.number, [enable.query_root_mount("SOURCE")["source"]])
+        replicas.setdefault(cluster.init_node.number, [source])
         if len(replicas) != 2:
             raise Error("--copy: expected one node beside the first: DRBD mirrors between two nodes")
     return replicas
@@ -271,8 +274,7 @@ def _check_members(plan: SetupPlan) -> None:
         for node in members:
             if node.initnode:
                 enable.ask_drivers(node.number, [settings.device], lambda _: None)
-    numbers = [node.number for node in members]
-    bmc.check_boards(numbers, [board for board in bmc.read_boards(target.root) if board.node in numbers])
+    bmc.check_member_boards(target.root, [node.number for node in members])
 
 
 def describe_setup(plan: SetupPlan) -> Iterator[str]:

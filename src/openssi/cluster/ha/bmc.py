@@ -124,6 +124,11 @@ def _parse_timeouts(words: Iterable[str], kind: str, where: str) -> dict[str, in
     return timeouts
 
 
+def check_member_boards(root: Path, members: Collection[int]) -> None:
+    """Call check_boards() with the boards of the ``members``."""
+    check_boards(members, [board for board in read_boards(root) if board.node in members])
+
+
 def check_boards(members: Collection[int], boards: Iterable[Board]) -> None:
     """Raise Error unless each of the ``members`` hears from each of the ``boards`` that its node is on.
 
