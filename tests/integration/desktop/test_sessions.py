@@ -53,7 +53,8 @@ def type_line(nodes, node, line):
 
 
 def wait_for_dialog(nodes, node, user):
-    return nodes.until(f"on {node} pgrep --uid {user} --list-full --exact xmessage")
+    """Return the dialog's command line, which a process gets later in its exec than its name."""
+    return nodes.until(f"on {node} pgrep --uid {user} --list-full --full '^xmessage -'")
 
 
 def press_end(nodes, node, user):
