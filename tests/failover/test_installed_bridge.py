@@ -36,7 +36,8 @@ def bridged(members: Members) -> None:
 def _expect_servers_on(members: Members, number: int, name: str) -> None:
     """Wait until node ``number`` has the service address on the interface ``name``, and dnsmasq has started there."""
     members.until(f"ip -4 address show dev {name}", r"inet [\d.]+/32", BOOT_S, on=number)
-    members.until(f"ip -6 address show dev {name}", r"inet6 fd", BOOT_S, on=number)
+    # dnsmasq's unit adds this one. Every node has another in that prefix, from the router advertisements.
+    members.until(f"ip -6 address show dev {name}", r"inet6 fd\S+::1/64", BOOT_S, on=number)
     members.ok(f"grep -x interface={name} /cluster/etc/dnsmasq.conf", on=number)
     members.wait_for_boot_server(number)
 
