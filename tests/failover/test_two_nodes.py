@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -62,6 +63,18 @@ def part(server: Machine, other: Machine) -> None:
     server.monitor("set_link", name="inside", up=False)
     for machine, count in counts.items():
         wait_for_more(machine, ASKS, count)
+
+
+def mend(server: Machine, other: Machine) -> None:
+    """Plug the cable in again, and wait until each node has withdrawn its question: until then it takes what is typed."""
+    server.monitor("set_link", name="inside", up=True)
+    for machine in (server, other):
+        eventually(partial(_has_no_question, machine), f"the end of the question of {machine.name}", every=2)
+
+
+def _has_no_question(machine: Machine) -> bool:
+    machine.send("start /in-layer sh -c '! test -e /var/run/unfenced.?' && echo '<5>NO QUESTION'\n")
+    return "] NO QUESTION" in machine.text
 
 
 def test_boards_decide_for_the_server_and_take_the_root_from_one_that_hangs(
@@ -145,7 +158,7 @@ def test_without_boards_neither_copy_is_written_to_until_the_administrator_has_s
 
         # A cable that is mended needs nobody.
         part(server, other)
-        server.monitor("set_link", name="inside", up=True)
+        mend(server, other)
         wait_for_more(server, EQUAL, 1)
         assert join(members) == first
 
