@@ -298,6 +298,7 @@ def test_old_options_are_taken(onnode: Run) -> None:
 def test_a_signal_reaches_the_command_there(
     environment: dict[str, str], tmp_path: Path, number: signal.Signals
 ) -> None:
+    needs("pkill")
     # Blocked before it says that it is ready: between a look for signals and a sleep, one would be slept over.
     script = (
         "import signal, sys\n"
