@@ -97,7 +97,9 @@ def ask_engine(machine: Machine, online: str) -> int:
     Return how often it has before.
     """
     count = machine.text.count(SETTLED)
-    ready = f"crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
+    # A node that is back before its last life counts as fenced is online until then; crm_resource does not wait for that.
+    fencing = f"crm_mon -1 | grep -qE ' of ({online.replace(' ', '|')}) .*pending'"
+    ready = f"! {fencing} && crm_mon -1 | grep -qF 'Online: [ {online} ]' && crm_resource --wait"
     machine.send(f"""start /in-layer sh -c "until {ready}; do sleep 2; done"; echo '<5>SETTLED'\n""")
     return count
 
