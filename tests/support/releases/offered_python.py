@@ -109,7 +109,10 @@ def describe_name(module: str, name: str) -> str | None:
         return None
     is_record = isinstance(value, type) and (dataclasses.is_dataclass(value) or hasattr(value, "_fields"))
     code = inspect.unwrap(value.__init__ if isinstance(value, type) else value)
-    is_ours = inspect.isroutine(code) and (getattr(code, "__module__", None) or "").startswith("openssi")
+    is_function = inspect.isroutine(code) and callable(
+        code
+    )  # Python 3.13 gives a cached_property its function's module
+    is_ours = is_function and (getattr(code, "__module__", None) or "").startswith("openssi")
     if not (is_record or is_ours) or hasattr(value, "get_arguments"):  # a task has a section of its own
         return ""
     parameters = [
