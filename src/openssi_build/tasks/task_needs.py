@@ -14,8 +14,8 @@ from openssi_build.settings import load_settings
 from openssi_build.sources import SOURCES, find_sources, has_sources
 
 _LINT = ("git", "lint")
-_UNIT = (*BUILD_GROUPS, "ssh", "ip", "node", "unit")
-_TEST = (*LAB_GROUPS, *_UNIT, "rsync", "serve", "peers", "test")
+_UNIT = (*BUILD_GROUPS, "ssh", "serve", "ip", "node", "unit")
+_TEST = (*LAB_GROUPS, *_UNIT, "rsync", "peers", "test")
 # Of Debian's packages, by the name of the task. Those of the lab's other tasks came with the lab that they act on.
 GROUPS: Mapping[str, Sequence[str]] = {
     **dict.fromkeys(("build-repo", "rebuild", "doctor"), BUILD_GROUPS),
