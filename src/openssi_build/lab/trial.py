@@ -151,13 +151,16 @@ def choose_boot_ways(nodes: int, boot: str) -> list[str]:
 
 
 def plan_first_steps(disk: Path) -> list[LabStep]:
-    """Return the steps that make a machine with the disk ``disk`` the first node."""
+    """Return the steps that make a machine with the disk ``disk`` the first node.
+
+    Each calls the method of the walk that it is given: that of an earlier release may have its own.
+    """
     return [
         LabStep(f"the first node boots Debian ({find_accelerator()})", 9, lambda walk: walk.boot(disk)),
-        LabStep("1.4: the interconnect's address", 1, Walk.give_address),
+        LabStep("1.4: the interconnect's address", 1, lambda walk: walk.give_address()),
         LabStep("2.1 to 2.4: apt gets the repository, dist-upgrade", 9, _upgrade),
-        LabStep("2.6: apt-get install openssi", 18, Walk.install),
-        LabStep("2.7: the first node reboots", 12, Walk.restart),
+        LabStep("2.6: apt-get install openssi", 18, lambda walk: walk.install()),
+        LabStep("2.7: the first node reboots", 12, lambda walk: walk.restart()),
     ]
 
 
