@@ -41,8 +41,10 @@ CHURN = (
     "echo '<5>CALM' $$"
 )
 # The processes that wait for the root: whether each is the layer's, and its name.
+# The kernel's own NFS threads are left out: they are in the first mount namespace, as the layer is.
 BLOCKED = (
     'for stack in $(grep -ls " nfs4\\?_" /proc/[0-9]*/task/*/stack); do task=${stack%/*}; whose=system; '
+    '! grep -q "^Kthread:.1" $task/status || continue; '
     '[ "$(readlink $task/ns/mnt)" != "$(readlink /proc/self/ns/mnt)" ] || whose=layer; echo "<5>BLOCKED $whose $(cat $task/comm)"; done'
 )
 # One program takes memory until the kernel kills it; the other writes to the root, whose NFS server needs memory for that.
