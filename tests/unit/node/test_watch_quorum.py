@@ -1,4 +1,4 @@
-"""A member resets itself when corosync begins a ring with too few members and still calls it quorate, and in no other state."""
+"""A member resets itself when it has dropped into a minority whose ring does not synchronize, and in no other state."""
 
 from __future__ import annotations
 
@@ -9,47 +9,51 @@ from support.tools import HA_RUNTIME
 
 from openssi.core import run
 
-NEW_RING = "node2 corosync notice  [QUORUM] Sync members[1]: 2"
-REPORT = """\
-Quorum information
-------------------
-Quorum provider:  corosync_votequorum
-Quorate:          {}
-
-Votequorum information
-----------------------
-Quorum:           {}
-"""
-QUORATE = REPORT.format("Yes", 2)
+PREFIX = "Jan 05 10:53:07.759 [213] node2 corosync notice  "
 # The watch reads the log once; then the engine ends.
-ONE_ROUND = "sleep() { [ ! -e begun ] || : >engine-ended; : >begun; }\ntail() { cat log; }\n"
+ONE_ROUND = """
+sleep() { :; }
+tail() { if [ "$2" = +1 ]; then cat corosync.log; else command tail "$@"; fi; }
+"""
 
 
-# A sign for each member: + has joined, - has left.
+def write_log(path: Path, rings: str) -> None:
+    """``rings`` has the size of each, with ? if it does not synchronize."""
+    lines = []
+    for ring in rings.split():
+        size = int(ring.rstrip("?"))
+        members = " ".join(map(str, range(1, size + 1)))
+        lines += [f"[QUORUM] Sync members[{size}]: {members}", "[TOTEM ] A new membership (2.19) was formed. Members"]
+        lines += [] if ring.endswith("?") else [f"[QUORUM] Members[{size}]: {members}"]
+        lines += ["[TOTEM ] Token has not been received in 1750 ms"]
+    path.write_text("".join(f"{PREFIX}{line}\n" for line in lines))
+
+
 @pytest.mark.parametrize(
-    ("logged", "report", "members", "reset"),
+    ("members", "rings", "reset"),
     [
-        pytest.param(NEW_RING, QUORATE, "-+-", True, id="dropped, but still called quorate"),
-        pytest.param(NEW_RING, REPORT.format("Yes", 3), "++--", True, id="half is no majority"),
-        pytest.param(NEW_RING, REPORT.format("No", "2 Activity blocked"), "+", False, id="it waits for the others"),
-        pytest.param(NEW_RING, QUORATE, "++-", False, id="the majority"),
-        pytest.param(NEW_RING, REPORT.format("Yes", 1), "+", False, id="told to serve alone"),
-        pytest.param(NEW_RING, "", "-+-", False, id="no report"),
-        pytest.param(NEW_RING, QUORATE, "", False, id="no list of members"),
-        pytest.param("[KNET  ] link: host: 3 link: 0 is down", QUORATE, "-+-", False, id="no new ring"),
+        pytest.param(3, "1 3 1?", True, id="dropped"),
+        pytest.param(3, "1 3 2? 1? 1?", True, id="dropped, ring after ring"),
+        pytest.param(4, "1 4 2?", True, id="half is no majority"),
+        pytest.param(3, "1 3 1", False, id="sbd knows of the loss"),
+        pytest.param(3, "1 3 1? 3", False, id="back at once"),
+        pytest.param(3, "1 3 2?", False, id="the majority"),
+        pytest.param(3, "1?", False, id="it starts"),
+        pytest.param(3, "1 1?", False, id="it waits for the others, or serves alone"),
     ],
 )
-def test_who_is_reset(tmp_path: Path, logged: str, report: str, members: str, reset: bool) -> None:
-    listed = "".join(f"node{n} {'joined' if sign == '+' else 'left'}\n" for n, sign in enumerate(members, start=1))
-    for name, text in {"log": f"{logged}\n", "report": report, "members": listed, "sysrq": ""}.items():
-        (tmp_path / name).write_text(text)
+def test_who_is_reset(tmp_path: Path, members: int, rings: str, reset: bool) -> None:
+    write_log(tmp_path / "corosync.log", rings)
+    (tmp_path / "failover.members").write_text("".join(f"{n} 10.0.0.{n} 1\n" for n in range(1, members + 1)))
+    (tmp_path / "sysrq").write_text("")
     script = (HA_RUNTIME / "lib/failover/watch-quorum").read_text()
     for real, stand_in in {
-        "corosync-quorumtool -s": "cat report",
-        "/lib/failover/list-joined": "cat members",
+        "/var/log/": "./",
         "/var/run/": "./",
+        "/etc/": "./",
         "/dev/kmsg": "console",
         "/proc/sysrq-trigger": "sysrq",
+        "\ndone\n": "\n: >engine-ended\ndone\n",
     }.items():
         assert real in script
         script = script.replace(real, stand_in)
