@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from openssi.core.qemu import Machine
+from openssi_build.lab.machines import Lab
 from openssi_build.lab.small_members import SETTLED, SmallMembers, ask_engine
 from support.ha.member_consoles import find_server, is_alive, list_servers, type_in_layer
 from support.waiting import eventually
 
 FLOCK = "/lib/ld --library-path /lib /lib/flock"
 _TRY_LOCKS = f'while sleep 1; do for file in /held-*; do {FLOCK} -n $file rm $file && echo "<5>FREE $file."; done; done'
+_POWER = threading.Lock()  # a machine that is switched off while qemu starts would count as one that cannot start
+
+
+def switch_off(lab: Lab, number: int) -> None:
+    """Cut the power of machine ``number`` from another thread than that of its Watch."""
+    with _POWER:
+        lab.machines[number].kill()
 
 
 @dataclass
@@ -35,7 +44,8 @@ class Watch:
             for number in self.members.numbers:
                 if number not in lab.machines or not lab.machines[number].running:
                     self.resets += number in lab.machines
-                    self.members.start(number)
+                    with _POWER:
+                        self.members.start(number)
             return condition()
 
         eventually(look, event, every=0.2)

@@ -21,7 +21,7 @@ from support.ha import lost_server
 from support.ha.faulty_switch import FaultySwitch, run_switch
 from support.ha.management_board import PASSWORD, USER, started_board
 from support.ha.member_consoles import find_server, is_alive, switch_all_off
-from support.ha.member_watch import Watch
+from support.ha.member_watch import Watch, switch_off
 from support.tools import needs
 
 ROLES = ("server", "successor", "witness")
@@ -35,7 +35,7 @@ def start_boards(debian: chroot.Chroot, lab: Lab, stack: ExitStack) -> str:
     lines = []
     for node in small_members.NODES:
         board = stack.enter_context(started_board(debian, f"node{node.number}"))
-        board.switch_off = partial(lambda number: lab.machines[number].kill(), node.number)
+        board.switch_off = partial(switch_off, lab, node.number)
         lines.append(f"{node.number} ipmi 10.0.2.2:{board.port} {USER} {PASSWORD}\n")
     return "".join(lines)
 
