@@ -51,10 +51,10 @@ class Stage:
 
     def read_key(self, prompt: str) -> str:
         """Return the next key; q at the end of the input."""
-        self.say(prompt, "2")
         before = termios.tcgetattr(0)
         try:
-            tty.setcbreak(0)
+            tty.setcbreak(0)  # drops what was typed so far
+            self.say(prompt, "2")
             return os.read(0, 8).decode(errors="replace")[:1].replace("\x04", "") or "q"
         finally:
             termios.tcsetattr(0, termios.TCSANOW, before)

@@ -1,9 +1,13 @@
 """ssi-demo's verdicts and refusals, with an onnode that runs its command here."""
 
+import os
+import select
+
 import pytest
 from support.cluster.commands import run_command
 
 from openssi.cluster.ha import failover_settings
+from openssi.demo.stage import Stage
 
 
 @pytest.fixture
@@ -58,3 +62,27 @@ def test_bad_input_gets_one_line(demo, cluster_tree):
     assert demo() == (1, "ssi-demo: error: no terminal to read keys from (--unattended)\n")
     (cluster_tree / "run/ssi/members.json").write_text('{"members": []}')
     assert "no other node is UP (power one on" in demo("--unattended")[1]
+
+
+def test_a_key_counts_from_the_moment_of_its_question_and_an_earlier_one_does_not(tmp_path, monkeypatch):
+    keyboard, terminal = os.openpty()
+    stdin = os.dup(0)
+
+    def press(key):
+        os.write(keyboard, key)
+        select.select([terminal], [], [])
+
+    def read(descriptor, size, read=os.read):
+        assert select.select([descriptor], [], [], 0)[0], "the key is lost"
+        return read(descriptor, size)
+
+    monkeypatch.setattr(Stage, "say", lambda *_: press(b"\n"))
+    monkeypatch.setattr(os, "read", read)
+    try:
+        os.dup2(terminal, 0)
+        press(b"s\n")
+        assert Stage(tmp_path, 1, [2], tmp_path, is_attended=True).read_key("Enter starts it") == "\n"
+    finally:
+        os.dup2(stdin, 0)
+        for descriptor in (keyboard, terminal, stdin):
+            os.close(descriptor)
