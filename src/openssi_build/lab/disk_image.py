@@ -114,6 +114,8 @@ def lab_files(console: str) -> dict[str, str]:
         SCHEDULING: "[Service]\nExecStartPre=-+chrt --batch --sched-runtime 20000000 --pid 0 1\n",
         # nothing is installed at an hour of Debian's own choice
         "/etc/apt/apt.conf.d/99lab": 'APT::Periodic::Enable "0";\n',
+        # It would fetch the changelogs of all installed packages from Debian's servers, every hour until it has them.
+        "/etc/systemd/system/apt-listchanges.service.d/lab.conf": "[Unit]\nConditionPathExists=!/\n",
         # A busy host makes a machine slow, and a device that comes late is not a fault: without it there is no prompt.
         "/etc/systemd/system.conf.d/lab.conf": (
             "[Manager]\nDefaultDeviceTimeoutSec=30min\nDefaultTimeoutStartSec=30min\n"
