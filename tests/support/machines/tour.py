@@ -25,6 +25,8 @@ from support.waiting import eventually
 UPGRADED = ("libc6", "libssl3t64", "libsystemd-shared", "libsystemd0", "systemd")
 _DAEMONS = "systemd-journald systemd-udevd systemd-logind dbus ssh openssi-membership"
 _WRITER = "i=0; while :; do i=$((i+1)); echo $i >>/srv/numbers; sleep 1; done &"
+# What a node does after its boot, such as checking the boot images. Debian's own jobs may wait for the network.
+_BUSY = 'echo busy=$({ systemctl list-jobs --no-legend "openssi-*" | grep running; pgrep record-transit; } | wc -l)'
 # Of units: all but scopes and slices.
 _KINDS = "service,socket,mount,automount,swap,target,device,timer,path"
 
@@ -45,7 +47,13 @@ class Tour(Walk):
         modules = [sys.modules[kind.__module__] for kind in type(self).__mro__[:-1]]
         code = sorted(map(describe_code, {*modules, *_list_called(stage)}))
         name = f"{stage.__module__.rpartition('.')[2]}.{stage.__name__}"
-        recipe = ClusterRecipe(name, [*describe_installation(self.project, self.debian), *code], lambda: stage(self))
+
+        def install() -> None:
+            stage(self)
+            for number in self.lab.list_running():  # else each copy spends minutes on the same work
+                self.until(_BUSY, r"^busy=0$", BOOT_S, on=number)
+
+        recipe = ClusterRecipe(name, [*describe_installation(self.project, self.debian), *code], install)
         SavedClusters(self.project.cache, self.lab).start(recipe, fresh=fresh)
 
     def expect_no_known_error(self) -> None:
