@@ -83,7 +83,7 @@ exhaustive:
   script:
     - .ci/run --exhaustive
 
-failover: # ten hours without KVM, up to one for a file
+failover: # over ten hours without KVM, about two for one file
   extends: .long
   timeout: 350 minutes
   resource_group: failover # one at a time: on a runner that they share, watchdogs reset the machines that get no processor

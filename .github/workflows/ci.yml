@@ -100,7 +100,7 @@ jobs:
       - name: Lint and tests, with their variants
         run: .ci/run --exhaustive
 
-  failover: # ten hours without KVM, up to one for a file; GitHub ends a job after six
+  failover: # over ten hours without KVM, about two for one file; GitHub ends a job after six
     name: failover
     if: github.event_name == 'schedule'
     strategy:
