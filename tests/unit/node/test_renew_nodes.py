@@ -16,7 +16,7 @@ CALLS = """\
 daemon-reexec
 list-jobs
 kill --kill-whom=main --signal=SIGRTMIN+25 user@*.service
-try-restart openssi-cdsl* openssi-loads* loadlevel* openssi-leveller* openssi-desktop.s*
+try-restart openssi-cdsl.s* openssi-loads.s* loadlevel.s* openssi-leveller.s* openssi-desktop.s*
 """
 
 
