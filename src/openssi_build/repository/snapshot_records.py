@@ -105,8 +105,8 @@ def parse_snapshot(record: bytes, number: int, where: str) -> Snapshot:
         document = {**json.loads(record)}
         refuse_newer_format(document, where)
         document = _fill_record(document)
-        entries = ((*texts[:3], tuple(texts[3]), texts[4]) for texts in document.get("withdrawn", ()))
-        lists = {"releases": tuple(document["releases"]), "withdrawn": tuple(Withdrawal(*entry) for entry in entries)}
+        entries = (Withdrawal._make((*texts[:3], tuple(texts[3]), texts[4])) for texts in document.get("withdrawn", ()))
+        lists = {"releases": tuple(document["releases"]), "withdrawn": tuple(entries)}
         counts = {name: (packages, sources) for name, (packages, sources) in document.get("suites", {}).items()}
         snapshot = Snapshot(**{**document, **lists, "suites": counts})
         _check_values(snapshot, number)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import tomllib
 from pathlib import Path
@@ -128,8 +129,8 @@ def test_a_missing_python_tool_is_named_with_its_lock(tmp_path: Path) -> None:
 def test_the_locks_agree_with_each_other_and_with_pyproject() -> None:
     locks = {"": ROOT / "requirements.lock", **{n: ROOT / f"packaging/requirements-{n}.lock" for n in ("lint", "test")}}
     pins = {name: set(re.findall(r"(?m)^([\w-]+)==(\S+)", path.read_text())) for name, path in locks.items()}
-    versions = set().union(*pins.values())
-    assert len(versions) == len(dict(versions))
+    for one, other in itertools.combinations(pins.values(), 2):  # a lock may have a version for each Python
+        assert {name for name, _ in one ^ other}.isdisjoint(dict(one).keys() & dict(other).keys())
     content = tomllib.loads((ROOT / "pyproject.toml").read_text())
     for group, locked in pins.items():
         for requirement in content["dependency-groups"][group] if group else content["project"]["dependencies"]:
