@@ -67,7 +67,7 @@ class KeyringPackage:
             "  * The present keys and apt configuration of the repository.\n\n"
             f" -- {maintainer}  {format_date(epoch).replace('UTC', '+0000')}\n"
         )
-        packed = gzip.compress(entry.encode(), mtime=0)
+        packed = gzip.compress(entry.encode(), 9, mtime=0)  # as Debian's policy asks; Python 3.15's default is 6
         content[f"usr/share/doc/{KEYRING_PACKAGE}/changelog.gz"] = packed[:9] + b"\x03" + packed[10:]  # made on Unix
         installed = {path: content[path] for path in sorted(content) if not path.startswith("DEBIAN/")}
         size = sum(-(-len(text) // 1024) for text in installed.values())

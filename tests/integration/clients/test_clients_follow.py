@@ -216,4 +216,6 @@ def test_the_keyring_package_is_made_again_bit_for_bit(published: PlayedSite, tm
     published.inv("keys standby", "renew")
     for package in sorted(published.root.glob(f"out/repo/pool/**/{KEYRING_PACKAGE}_*.deb")):
         assert remake_keyring_package(package, tmp_path / "again").read_bytes() == package.read_bytes()
+        header = read_package_files(package)[f"usr/share/doc/{KEYRING_PACKAGE}/changelog.gz"][:10]
+        assert header[8:] == b"\x02\x03", "the best compression, on Unix: whatever the defaults of this Python are"
     assert len(list((tmp_path / "again").glob("*.deb"))) == 2
