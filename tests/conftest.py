@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
-from support.runner import shell_state
+from support.runner import pidfd, shell_state
 from support.runner.file_times import FileTimes, ProcessorClock
 from support.runner.progress import Progress
 from support.tools import ROOT, needs
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from openssi_build.project import Project
 
 pytest.register_assert_rewrite("support.machines.guide_walk", "support.ha.member_stages", "support.machines.tour")
+pidfd.provide_pidfd_open()
 
 # How long an example takes says how busy the machine is. CI has the same examples each time; other runs have new ones, and fewer.
 hypothesis.settings.register_profile(

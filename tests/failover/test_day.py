@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import socket
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -161,6 +160,6 @@ def test_a_user_s_floods_end_no_daemon_and_take_no_node_down(day: Day, number: i
 def test_a_user_cannot_take_the_port_of_the_root_s_server(day: Day) -> None:
     day.resume(users)
     listen = "su --login alice --command \"python3 -c 'import socket; socket.socket(proto={}).bind((str(), {}))'\""
-    for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_MPTCP):
+    for protocol in ("socket.IPPROTO_TCP", "socket.IPPROTO_MPTCP"):
         day.ok(listen.format(protocol, 2050), on=2)
         assert "PermissionError" in day.ok(f"! {listen.format(protocol, 2049)}", on=2)

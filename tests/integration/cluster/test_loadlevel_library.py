@@ -76,7 +76,8 @@ def test_a_program_runs_here_when_the_daemon_does_not_answer(library: Path) -> N
 def test_programs_that_stay_do_not_ask_and_count_in_a_burst_all_the_same(library: Path) -> None:
     program = [sys.executable, str(_PROGRAMS / "burst_of_jobs.py")]
     rows = [
-        line.split() for line in _run_beside_others("env", f"PYTHONPATH={ROOT}/src", *program, library).splitlines()
+        line.split()
+        for line in _run_beside_others("env", f"PYTHONPATH={ROOT}/src:{ROOT}/tests", *program, library).splitlines()
     ]
     assert [row[:2] for row in rows[:2]] == [[b"fork", b"unasked"], [b"spawn", b"unasked"]]
     assert all(abs(int(count) - 16) <= 2 for row in rows[:2] for count in row[2:]), rows

@@ -93,7 +93,7 @@ def restore_tree(source: Path, target: Path, inodes: dict[str, int]) -> None:
             place.unlink() if inode else shutil.rmtree(place)
     for path, inode in inodes.items():
         if found.get(path) != inode:
-            (target / path).hardlink_to(source / path) if inode else (target / path).mkdir()
+            os.link(source / path, target / path, follow_symlinks=False) if inode else (target / path).mkdir()
 
 
 def describe(top: Path) -> dict[str, tuple[int | bytes, ...]]:

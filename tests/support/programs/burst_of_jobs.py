@@ -15,6 +15,8 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
+from support.runner import pidfd
+
 from openssi.cluster.loadlevel import placement, program_placer
 from openssi.cluster.membership import load_figures
 
@@ -26,6 +28,7 @@ STARTERS = {
 ENVIRONMENT = {"PATH": os.environ["PATH"], "LD_PRELOAD": sys.argv[1], "OPENSSI_LOADLEVEL": "1"}
 ROOT = Path("/mnt")
 LOADS = {n: load_figures.Load(n, 0.0, 4, 4, 1000, 500, 60, "", 50, time.time() + 3600, 0, 0.0) for n in (1, 2, 3)}
+pidfd.provide_pidfd_open()
 for directory in (ROOT, "/run"):
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", directory], check=True)
 os.chdir(ROOT)
