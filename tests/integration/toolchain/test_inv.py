@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,14 @@ from support.waiting import eventually
 from openssi.core import run
 
 pytestmark = pytest.mark.integration
+
+NO_PYTHON = "3.99\n"
+
+
+def copy_inv(root: Path, tree: Path) -> None:
+    shutil.copy(root / "inv", tree)
+    (tree / "requirements.lock").write_text("")
+    (tree / ".python-version").write_text(NO_PYTHON)
 
 
 def said(tree: Path) -> tuple[int, str]:
@@ -23,9 +32,9 @@ def test_a_tree_that_was_moved_gets_a_venv_of_its_new_place(root: Path, tmp_path
     tree = tmp_path / "here"
     venv = tree / "out/venv"
     (venv / "bin").mkdir(parents=True)
-    shutil.copy(root / "inv", tree)
-    (tree / "requirements.lock").write_text("")
+    copy_inv(root, tree)
     (venv / "stamp.lock").write_text("")
+    (venv / "stamp.python").write_text(NO_PYTHON)
     (venv / "pyvenv.cfg").write_text(f"home = /usr/bin\ncommand = /usr/bin/python3 -m venv {venv}\n")
     program = venv / "bin/python"
     program.write_text(f"#!{venv}/bin/python3\n")
@@ -40,9 +49,21 @@ def test_a_tree_that_was_moved_gets_a_venv_of_its_new_place(root: Path, tmp_path
     assert f" -m venv {moved}/out/venv\n" in (moved / "out/venv/pyvenv.cfg").read_text()
 
 
+def test_the_python_of_python_version_is_taken_where_it_runs_and_else_debian_s(root: Path, tmp_path: Path) -> None:
+    copy_inv(root, tmp_path)
+    own = tmp_path / "python3.98"
+    own.symlink_to(Path(sys.executable).resolve())
+    shim = tmp_path / "python3.99"  # as pyenv has one for a version that is not selected
+    shim.write_text("#!/bin/sh\nexit 127\n")
+    shim.chmod(0o755)
+    for version, python in (("3.98\r\n", own), (NO_PYTHON, "/usr/bin/python3")):
+        (tmp_path / ".python-version").write_text(version)
+        run.run_status([tmp_path / "inv", "--list"], env={"PATH": f"{tmp_path}:{run.PATH}"}, timeout=600)
+        assert f"\ncommand = {python} -m venv " in (tmp_path / "out/venv/pyvenv.cfg").read_text()
+
+
 def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Path) -> None:
-    (tmp_path / "requirements.lock").write_text("")
-    shutil.copy(root / "inv", tmp_path)
+    copy_inv(root, tmp_path)
     log = tmp_path / "log"
     (tmp_path / "out").mkdir()
     with (tmp_path / "out/venv.lock").open("w") as first:
@@ -57,8 +78,7 @@ def test_a_second_call_waits_for_the_one_that_installs(root: Path, tmp_path: Pat
 
 def test_python_is_installed_with_its_reason_and_a_failure_is_one_line(root: Path, tmp_path: Path) -> None:
     (tmp_path / "packaging").mkdir()
-    (tmp_path / "requirements.lock").write_text("")
-    shutil.copy(root / "inv", tmp_path)
+    copy_inv(root, tmp_path)
     programs = {
         "dpkg-query": "echo not-installed",
         "packaging/install-packages": 'echo "apt: $*"; exit 100',

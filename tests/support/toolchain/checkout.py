@@ -48,3 +48,4 @@ def lend_venv(tree: Path) -> None:
         (venv / name).symlink_to(own / name)
     (venv / "pyvenv.cfg").write_text((own / "pyvenv.cfg").read_text().replace(str(own), str(venv)))
     shutil.copy(tree / "requirements.lock", venv / "stamp.lock")
+    shutil.copy(tree / ".python-version", venv / "stamp.python")
