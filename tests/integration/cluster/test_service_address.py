@@ -78,3 +78,24 @@ def test_another_machine_with_the_service_address_is_named(tmp_path: Path) -> No
         "10.0.0.7 is on eth1",
         f"{mac} on eth1 answers for 10.0.0.7, too: give that machine another address",
     ]
+
+
+_ANNOUNCE = """
+import subprocess, sys
+from openssi.cluster.nfsroot.service_address import announce_address
+
+subprocess.run("ip link add eth1 type veth peer name other && ip link set other up && ip link set eth1 up", shell=True, check=True)
+subprocess.run(sys.argv[1:], check=True)
+announce_address("eth1", "10.0.0.254")
+print("goes on")
+"""
+
+
+# A queue without room gives ENOBUFS, as a card does in the moment when it loses its link.
+@pytest.mark.parametrize(
+    "change", ["tc qdisc add dev eth1 root pfifo limit 0", "ip link set eth1 down", "ip link delete eth1"]
+)
+def test_an_announcement_that_cannot_leave_the_card_does_not_end_its_daemon(change: str) -> None:
+    needs("unshare", "ip", "tc")
+    program = [*unshare("--net", "--pid"), sys.executable, "-c", _ANNOUNCE, *change.split()]
+    assert run.output(program, env={"PYTHONPATH": str(ROOT / "src")}, timeout=PATIENCE_S) == b"goes on\n"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import select
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from ipaddress import IPv4Interface
 
 from openssi.cluster.config import interfaces
@@ -94,10 +95,10 @@ def put_service_address(cluster: Cluster, say: Callable[[str], None]) -> bool:
     if not has_service_address(cluster, addresses):
         try:
             run.run(address_command("replace", cluster.service_address, card), timeout=run.PATIENCE_S)
-            announce_address(card, cluster.service_address)
-        except (Error, OSError) as problem:
+        except Error as problem:
             say(f"{card}: {problem}")  # it was renamed or removed at this moment; that is the next change
             return False
+        announce_address(card, cluster.service_address)
         say(f"{cluster.service_address} is on {card}")
     return True
 
@@ -122,7 +123,10 @@ def _remove(cluster: Cluster) -> None:
 
 
 def announce_address(card: str, address: str) -> None:
-    """Announce by ARP that ``address`` is on ``card`` now, so that neighbours replace their cached entry."""
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(link_probes.ARP)) as out:
+    """Announce by ARP that ``address`` is on ``card`` now, so that neighbours replace their cached entry.
+
+    On a card that is down, gone or without a link, the announcement is lost like any packet.
+    """
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(link_probes.ARP)) as out, suppress(OSError):
         out.bind((card, link_probes.ARP))
         out.send(link_probes.arp_request(out.getsockname()[4], address, address))
