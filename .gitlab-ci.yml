@@ -71,7 +71,7 @@ test:
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
 
-exhaustive:
+exhaustive: # over six hours without KVM, one file after the other
   extends: .long
   timeout: 300 minutes
   parallel:
@@ -79,9 +79,10 @@ exhaustive:
       - IMAGE:
           - debian:12@sha256:813017f3d62be4b5891a7acca6a01bdcd4b8513daa81b1ab99d3a50385b26931
           - debian:13@sha256:34cd9e9fd437c0a095ec39cb2e73422c9f30821b0d0848ed74fd0d43bae4d958
+        SHARD: [1/3, 2/3, 3/3]
   image: $IMAGE
   script:
-    - .ci/run --exhaustive
+    - .ci/run --exhaustive --shard "$SHARD"
 
 failover: # over ten hours without KVM, about two for one file
   extends: .long

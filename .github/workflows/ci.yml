@@ -68,7 +68,7 @@ jobs:
       - name: Lint and tests
         run: .ci/run
 
-  exhaustive:
+  exhaustive: # over six hours without KVM, one file after the other
     name: exhaustive
     if: github.event_name == 'schedule'
     strategy:
@@ -77,6 +77,7 @@ jobs:
         image:
           - debian:12@sha256:813017f3d62be4b5891a7acca6a01bdcd4b8513daa81b1ab99d3a50385b26931
           - debian:13@sha256:34cd9e9fd437c0a095ec39cb2e73422c9f30821b0d0848ed74fd0d43bae4d958
+        shard: [1/3, 2/3, 3/3]
     runs-on: ubuntu-latest
     timeout-minutes: 300
     container:
@@ -97,8 +98,10 @@ jobs:
           path: out/cache
           key: cache-${{ matrix.image }}-${{ github.sha }}
           restore-keys: cache-${{ matrix.image }}-
-      - name: Lint and tests, with their variants
-        run: .ci/run --exhaustive
+      - name: Lint, and a share of the tests with their variants
+        run: .ci/run --exhaustive --shard "$SHARD"
+        env:
+          SHARD: ${{ matrix.shard }}
 
   failover: # over ten hours without KVM, about two for one file; GitHub ends a job after six
     name: failover

@@ -99,7 +99,8 @@ def test_no_builder_may_have_any_of_the_credentials_that_the_manual_names(root: 
 def test_both_work_by_the_same_commands(root: Path) -> None:
     jobs = steps(root)
     commands = {"test": ".ci/run", "trial": "./inv build-repo --strict --development-key"}
-    commands |= {"exhaustive": ".ci/run --exhaustive", "failover": '.ci/run --only failover --shard "$SHARD"'}
+    commands |= {"exhaustive": '.ci/run --exhaustive --shard "$SHARD"'}
+    commands |= {"failover": '.ci/run --only failover --shard "$SHARD"'}
     commands |= {job: f".ci/release {job}{' site' if job in ('pull', 'publish') else ''}" for job in RELEASE}
     for job, command in commands.items():
         assert jobs[f"{GITHUB} {job}"][-1] == jobs[f"{GITLAB} {job}"][-1] == command
@@ -137,6 +138,13 @@ def test_the_shards_have_each_file_of_failover_once_and_an_hour_for_it(root: Pat
 
 
 @pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
+def test_the_shards_of_the_variants_have_each_file_once_for_each_debian(root: Path, workflow: str) -> None:
+    names = sorted(path.name for path in root.glob("tests/boot/test_*.py"))
+    shards = [select_shard(names, steps[-1]["env"]["SHARD"]) for steps in job_runs(root, workflow, "exhaustive", {})]
+    assert sorted(name for shard in shards for name in shard) == sorted(2 * names)
+
+
+@pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
 def test_each_job_has_the_secrets_of_its_own_environment_alone(root: Path, workflow: str) -> None:
     variables = {"signing": {"OPENSSI_SIGNING_KEY": "signing"}, "target": {"AWS_SECRET_ACCESS_KEY": "target"}}
     for job in jobs(root, workflow):
@@ -144,7 +152,7 @@ def test_each_job_has_the_secrets_of_its_own_environment_alone(root: Path, workf
         values = {value for steps in runs for step in steps for value in step.get("env", {}).values()}
         expected = {"sign": {"signing"}, "pull": {"target"}, "publish": {"target"}}.get(job, set())
         assert values & {"signing", "target"} == expected, job
-        assert len(runs) == {"test": 2, "exhaustive": 2, "failover": 8}.get(job, 1)
+        assert len(runs) == {"test": 2, "exhaustive": 6, "failover": 8}.get(job, 1)
 
 
 @pytest.mark.parametrize("workflow", [GITHUB, GITLAB])
