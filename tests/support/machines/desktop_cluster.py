@@ -69,6 +69,7 @@ def desktop_cluster(walk: Tour) -> None:
     walk.one.wait_end(BOOT_S)
     card = ["-device", "virtio-net-pci,netdev=net,addr=0x13,romfile="]
     walk.lab.start(1, [*first, *room_cable(walk, "node", "terminal"), *card]).wait(PROMPT, BOOT_S)
+    walk.until("ss -Hlun 'sport = 67'", "UNCONN", BOOT_S)  # a prompt comes before DHCP, and the firmware asks only once
     walk.lab.start(2, [*second, *_SCREEN])
     walk.lab.start(3, machines.node_command(3, walk.lab.switch, extra=_SCREEN))
     for number in (2, 3):
