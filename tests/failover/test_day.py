@@ -93,17 +93,19 @@ def users(day: Day) -> None:
 
 
 def upgraded(day: Day) -> None:
-    """The same after an upgrade, which has restarted no daemon of the other nodes."""
+    """The same after an upgrade. Of the other nodes' daemons it has restarted only sshd, whose package asks for that."""
     day.resume(users)
     directory = Path(tempfile.mkdtemp(dir=day.lab.directory))
     planted_upgrade.plant_upgrade(day.project, directory)
-    daemons = [day.daemons(number) for number in (2, 3)]
+    daemons = {number: set(day.daemons(number)) for number in (2, 3)}
     day.append("/etc/apt/preferences.d/0planted", planted_upgrade.PIN)
     with web_server(directory) as uri:
         source = f"deb [trusted=yes] {uri.replace('127.0.0.1', machines.HOST)} ./"
         day.ok(f"echo '{source}' >/etc/apt/sources.list.d/planted.list && apt-get -qq update")
         day.ok("DEBIAN_FRONTEND=noninteractive apt-get --yes -o Dpkg::Use-Pty=0 dist-upgrade </dev/null")
-    assert [day.daemons(number) for number in (2, 3)] == daemons
+    for number, before in daemons.items():
+        (sshd,) = re.findall(r"MainPID=(\d+)", day.ok("systemctl show --property=MainPID ssh | cat", on=number))
+        assert set(day.daemons(number)) - before == {sshd}
 
 
 def test_an_upgrade_of_libc_systemd_openssl_python_sshd_and_the_kernel_ends_no_program(day: Day) -> None:
