@@ -57,6 +57,10 @@ def main(argv: Sequence[str]) -> int:
         with files.lock_file(root / "run/ssi/images.lock"):
             if not installed_images.has_current_microcode(root):
                 run.run([root / "usr/lib/openssi/renew-initrds"], timeout=run.PATIENCE_S)
+    # After the last reboot of an upgrade, no further change would free its files.
+    if came_up and kept_files.await_uptimes(root, came_up):
+        with files.lock_file(root / f"{serf.HISTORY}.lock"):
+            kept_files.release_unused_files(configuration.load_cluster(root))
     return 0
 
 

@@ -1,14 +1,17 @@
 """The members with OpenSSI's states, and their history."""
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from openssi.cluster.membership import serf
+from openssi.cluster.membership import load_figures, serf
+from openssi.cluster.membership.load_figures import Load
 from openssi.cluster.membership.serf import COMINGUP, DOWN, GOINGDOWN, NEVERUP, UCLEANUP, UP, History, Member
+from openssi.cluster.nfsroot import kept_files
 from openssi.commands import cluster, record_transitions
 from openssi.core.errors import Error
 
@@ -190,3 +193,27 @@ def test_cluster_v_lists_number_state_name_address_and_role(
     assert "Number of CPUs: -" in lines
     cluster.main(["--json"])
     assert [node["state"] for node in json.loads(capsys.readouterr().out)["nodes"]] == [UP, DOWN, NEVERUP]
+
+
+@pytest.mark.parametrize("reports", [True, False])
+def test_the_last_reboot_frees_the_replaced_files_once_the_node_reports_its_uptime(tree, monkeypatch, reports):
+    kept = tree / kept_files.KEPT / "4711"
+    kept.parent.mkdir()
+    kept.touch()
+    clock = [kept.stat().st_ctime + 600]
+    (tree / serf.MEMBERS).write_text(serf_report((2, "alive", "UP", "b")))
+
+    def sleep(seconds):
+        clock[0] += seconds
+        if reports:  # as on a real node, not before it is UP
+            load = Load(2, 0.0, 1, 1, 512, 256, 30, "6.12", 80, when=clock[0])
+            (tree / load_figures.FILE).write_text(load_figures.format_loads({2: load}))
+
+    gmtime = time.gmtime
+    monkeypatch.setattr(time, "gmtime", lambda *_: gmtime(clock[0]))
+    monkeypatch.setattr(time, "time", lambda: clock[0])
+    monkeypatch.setattr(time, "sleep", sleep)
+    monkeypatch.setenv("OPENSSI_ROOT", str(tree))
+    assert record_transitions.main([]) == 0
+    assert kept.exists() is not reports
+    assert (tree / kept_files.REPLACED).read_text() == ("" if reports else "4711\n")

@@ -33,6 +33,7 @@ _LEFT_OUT = {
 _ROUNDING_S = 60.0  # clocks and uptimes are not exact
 # The longest time that a node can be cut off from the cluster and continue afterwards.
 _GONE_S = 86400.0
+_FIRST_LOAD_ROUNDS = 150  # five minutes
 
 
 def keep_files(root: Path) -> int:
@@ -96,6 +97,20 @@ def release_unused_files(cluster: Cluster) -> None:
         return  # it is unknown which nodes are up
     oldest = oldest_boot(clients, members, history, load_figures.read_loads(root), time.time())
     release_files(root, oldest, _list_renamed(root) if is_client else ())
+
+
+def await_uptimes(root: Path, numbers: Collection[int]) -> bool:
+    """Return True when the nodes ``numbers`` have sent their uptime, which a node does only after it is UP.
+
+    Return False if no replaced file waits for that, or if one of them stays silent.
+    """
+    for _ in range(_FIRST_LOAD_ROUNDS):
+        if not _read_replaced(root):
+            break
+        if load_figures.read_loads(root).keys() >= set(numbers):
+            return True
+        time.sleep(load_figures.PERIOD_S)
+    return False
 
 
 def _list_renamed(root: Path) -> set[str]:
