@@ -111,42 +111,52 @@ def run_tests(
     ``exhaustive`` and of failover, run file by file and are recorded, unless ``match`` takes a part; ``piece`` bounds them.
     """
     piece = piece or Piece()
+    check_test_choice(project.root, only, match, piece, exhaustive=exhaustive)
     only = only.removeprefix("tests/")
-    suite = only.partition("/")[0]
-    is_file = only.endswith(".py") and (project.root / "tests" / only).is_file()
-    if only and only not in _SUITES and not (suite in _SUITES and is_file):
-        raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}, or a file of one")
-    is_long = (exhaustive or suite == _EXTRA) and not match
-    _check_piece(piece, is_long=is_long)
     if not only:
         run_linters(project)
-    if is_long:
-        names = [_select(only)] if is_file else collect_test_files(project, [_select(only)])
+    if _is_long(only, match, exhaustive=exhaustive):
+        names = [_select(only)] if only.endswith(".py") else collect_test_files(project, [_select(only)])
         run_test_files(project, names, piece, workers=_count_workers(only))
         return
     if run_interactive(pytest_command(only, match, exhaustive=bool(match)), cwd=project.root) != 0:
         raise Error("tests failed")
-    if not match and suite != "unit":
+    if not match and only.partition("/")[0] != "unit":
         project.say("left out: the tests that are marked as exhaustive; --exhaustive adds them")
 
 
-def _check_piece(piece: Piece, *, is_long: bool) -> None:
+def _is_long(only: str, match: str, *, exhaustive: bool) -> bool:
+    return (exhaustive or only.partition("/")[0] == _EXTRA) and not match
+
+
+def check_test_choice(root: Path, only: str, match: str, piece: Piece, *, exhaustive: bool) -> None:
+    """Raise Error if run_tests() cannot take these arguments in the checkout ``root``."""
+    only = only.removeprefix("tests/")
+    is_file = only.endswith(".py") and (root / "tests" / only).is_file()
+    if only and only not in _SUITES and not (only.partition("/")[0] in _SUITES and is_file):
+        raise Error(f"--only {only}: expected one of {', '.join(_SUITES)}, or a file of one")
     if piece.minutes < 0:
         raise Error(f"--minutes {piece.minutes}: expected a number from 1 on")
     select_shard([], piece.shard)
-    if piece != Piece() and not is_long:
+    if piece != Piece() and not _is_long(only, match, exhaustive=exhaustive):
         raise Error("--fresh, --minutes, --shard: expected with --exhaustive or --only failover, and without --match")
+
+
+def check_random_tests(part: str, times: int, seed: int) -> None:
+    """Raise Error if run_random_tests() cannot take these arguments."""
+    if part not in _RANDOM_TESTS:
+        raise Error(f"fuzz: '{part}': expected one of {', '.join(_RANDOM_TESTS)}")
+    if times < 1 and times != -1:
+        raise Error(f"--times {times}: expected a number from 1 on")
+    if seed < 0:
+        raise Error(f"--seed {seed}: expected a number from 0 on")
 
 
 def run_random_tests(project: Project, part: str, times: int, seed: int) -> None:
     """Run the tests of ``part`` with ``times`` random inputs (-1: its default), from ``seed`` on (0: a new one), and print the counts."""
-    if part not in _RANDOM_TESTS:
-        raise Error(f"fuzz: '{part}': expected one of {', '.join(_RANDOM_TESTS)}")
+    check_random_tests(part, times, seed)
     tests, option, usual = _RANDOM_TESTS[part]
     times = usual if times == -1 else times
-    for name, value, least in (("times", times, 1), ("seed", seed, 0)):
-        if value < least:
-            raise Error(f"--{name} {value}: expected a number from {least} on")
     seed = seed or random.SystemRandom().randrange(1, 1_000_000_000)
     argv = ["python", "-m", "pytest", "-q", "--capture=no", "--timeout=0", tests, f"{option}={times}", f"--seed={seed}"]
     if run_interactive(argv, cwd=project.root) != 0:

@@ -29,6 +29,8 @@ ROOT = SOURCES  # the site, unless the configuration of invoke names another one
 SITE_KEY = "openssi_site"
 _OF_INV = ("h", "v")  # short flags of `inv` itself, which count after a task's name, too
 
+ValueCheck = Callable[[Path, Mapping[str, Any]], None]  # of the site and a task's flags; raises Error
+
 
 class NumberFlag(Argument):
     """A flag whose value is a number; another value raises ParseError naming the flag, where invoke would end with a traceback."""
@@ -47,6 +49,7 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
     word = ""
     several = False  # all words up to the next flag
     former: tuple[str, ...] = ()  # names that an earlier release had for ``word``
+    check_values: ValueCheck | None = None
 
     def check_flags(self, flags: Mapping[str, Any]) -> None:
         """End the program with one line and status 2 if ``flags`` lack one that is required."""
@@ -122,13 +125,15 @@ def task(
     several: bool = False,
     former: tuple[str, ...] = (),
     help: Mapping[str, str] | None = None,
+    check: ValueCheck | None = None,
 ) -> Callable[[Callable[..., None]], Any]:
     """Make a task of a function whose first parameter is the Project; ``help`` explains each other parameter.
 
     It has the function's name, unless ``name`` is given.
     The flag ``word`` may be given without its name, and with ``several`` more than once: its value is a list. It also has
     the ``former`` names. The value of a flag for a ``Path | None`` is a path, None where it is not given or empty. A new
-    parameter goes last: invoke gives out the short flags in their order.
+    parameter goes last: invoke gives out the short flags in their order. ``check`` refuses wrong values before `./inv`
+    installs anything for the task.
 
     An Error is printed as one line on stderr, exit status 1; a flag that is required and missing is status 2.
     """
@@ -156,7 +161,7 @@ def task(
         new_task: Any = tasks.task(
             guarded, name=name or None, klass=WordTask, help=dict(texts), iterable=[word] if several else []
         )
-        new_task.word, new_task.several, new_task.former = word, several, former
+        new_task.word, new_task.several, new_task.former, new_task.check_values = word, several, former, check
         return new_task
 
     return decorate

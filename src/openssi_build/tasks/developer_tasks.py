@@ -2,8 +2,34 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
 from openssi_build.project import Project
+from openssi_build.sources import has_sources
 from openssi_build.tasks.decorator import task
+
+
+def _check_test(root: Path, flags: Mapping[str, Any]) -> None:
+    from openssi_build.dev import checks
+    from openssi_build.dev.file_runs import Piece
+
+    if has_sources(root):  # else that is the error
+        piece = Piece(flags["fresh"], flags["minutes"], flags["shard"])
+        checks.check_test_choice(root, flags["only"], flags["match"], piece, exhaustive=flags["exhaustive"])
+
+
+def _check_fuzz(_: Path, flags: Mapping[str, Any]) -> None:
+    from openssi_build.dev import checks
+
+    checks.check_random_tests(flags["part"], flags["times"], flags["seed"])
+
+
+def _check_bench(_: Path, flags: Mapping[str, Any]) -> None:
+    from openssi_build.bench.parts import find_bench
+
+    find_bench(flags["part"])
 
 
 @task()
@@ -22,7 +48,8 @@ def lint(project: Project) -> None:
         "fresh": "start over: --exhaustive and --only failover otherwise skip the files that have passed on this tree",
         "minutes": "with these two: start no further file after so many minutes",
         "shard": "with these two: K/N runs every Nth file, from the Kth on",
-    }
+    },
+    check=_check_test,
 )
 def test(
     project: Project,
@@ -47,6 +74,7 @@ def test(
         "times": "how many mutations, packages, kills or losses; by default 20000, 1000, 1000 and 50",
         "seed": "of the first mutation, the next ones count on; by default a new one: the same seed gives the same mutation",
     },
+    check=_check_fuzz,
 )
 def fuzz(project: Project, part: str = "repository", times: int = -1, seed: int = 0) -> None:
     """Test the repository with random input (half an hour)."""
@@ -62,6 +90,7 @@ def fuzz(project: Project, part: str = "repository", times: int = -1, seed: int 
         "packages": "how many packages the pool of bench repo has",
         "times": "how often repo, netboot, node-boot, initrd, top and failover-join are measured",
     },
+    check=_check_bench,
 )
 def bench(project: Project, part: str = "repo", packages: int = 10_000, times: int = 3) -> None:
     """Measure a part against its peers (bench repo; 20 minutes)."""

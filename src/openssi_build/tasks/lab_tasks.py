@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from openssi_build.project import Project
 from openssi_build.tasks.decorator import task
+
+
+def _check_lab(_: Path, flags: Mapping[str, Any]) -> None:
+    from openssi_build.lab import trial
+
+    trial.choose_boot_ways(flags["nodes"], flags["boot"])
 
 
 @task(
@@ -16,7 +24,8 @@ from openssi_build.tasks.decorator import task
         "record": "write the session at the consoles to this file (Markdown); implies --fresh",
         "installer": "let Debian's installer make the first machine, and compare it with the usual one (once 40 minutes without KVM)",
         "fresh": "install the cluster by the guide, even if one is saved",
-    }
+    },
+    check=_check_lab,
 )
 def lab(
     project: Project,

@@ -96,6 +96,9 @@ class InvProgram(Program):
             self.collection[call.name].check_flags(call.as_kwargs)
         if ours:
             root = find_site(self.collection.configuration(ours[0].name))
+            for call in ours:
+                if check := self.collection[call.name].check_values:
+                    check(root, call.as_kwargs)
             provide_for_tasks(root, [(str(call.name), call.as_kwargs) for call in ours], install=install)
 
 

@@ -109,6 +109,18 @@ def test_help_and_usage_errors_install_nothing(line: str, installed: list[list[s
     assert installed == []
 
 
+@pytest.mark.parametrize(
+    "line",
+    ["test --only boots", "test --exhaustive --shard 9/8", "fuzz --times 0", "bench foo", "docs lab --nodes 10"],
+)
+def test_a_wrong_value_is_refused_before_anything_is_installed(
+    line: str, installed: list[list[str]], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run_inv(f"--install {line}") == 1
+    assert installed == []
+    assert ": expected " in capsys.readouterr().err
+
+
 def test_a_user_without_sudo_gets_the_line_for_root(
     installed: list[list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
