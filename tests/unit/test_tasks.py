@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 import re
 import signal
+import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from invoke.collection import Collection
 from invoke.context import Context
 from invoke.tasks import task
-from support.toolchain.tasks import tasks_by_name
+from support.toolchain.tasks import ENVIRONMENT, PROGRAM, tasks_by_name
 from support.tools import ROOT
 
 import openssi
@@ -20,6 +22,7 @@ from openssi.core.errors import Error
 from openssi_build import keep
 from openssi_build.tasks import program
 from openssi_build.tasks.program import InvProgram, with_flags
+from openssi_build.tasks.site_program import SiteProgram
 
 Inv = Callable[..., tuple[int, str, str]]
 
@@ -180,6 +183,8 @@ def test_old_package_lists_are_used_after_a_flag(monkeypatch: pytest.MonkeyPatch
         (["build-repo", "--strikt"], "No idea what '--strikt' is; inv --help TASK"),
         (["build-repo", "--dry"], "No idea what '--dry' is; inv --help TASK"),
         (["buildrepo"], "No idea what 'buildrepo' is; inv --help TASK"),
+        (["--help", "nosuch"], "No idea what 'nosuch' is; inv --help TASK"),
+        (["--list", "-F", "xml"], "--list-format xml: expected one of flat, nested, json; "),
         (["lab", "--nodes", "three"], "--nodes three: expected a number; inv --help TASK"),
     ],
 )
@@ -188,6 +193,37 @@ def test_a_usage_error_is_one_line_with_status_2(inv: Inv, words: list[str], err
     assert (code, out) == (2, "")
     (line,) = err.splitlines()
     assert line.startswith(f"error: {error}")
+
+
+def test_a_misspelt_task_gets_the_nearest_name(inv: Inv) -> None:
+    assert inv("build-rep")[2].endswith(" (did you mean build-repo?)\n")
+    assert "did you mean" not in inv("compile")[2]
+
+
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+@pytest.mark.parametrize("line", ["--list", "lab-status --json"])
+def test_output_that_nobody_reads_ends_the_program_silently(line: str, unbuffered: str) -> None:
+    reading, writing = os.pipe()
+    os.close(reading)
+    environment = {**os.environ, **ENVIRONMENT, "PYTHONUNBUFFERED": unbuffered}
+    with os.fdopen(writing, "wb") as output:
+        ended = subprocess.run([*PROGRAM, *line.split()], stdout=output, stderr=subprocess.PIPE, env=environment)
+    assert (ended.returncode, ended.stderr) == (141, b"")
+
+
+def test_another_broken_pipe_is_not_hidden(capfd: pytest.CaptureFixture[str]) -> None:
+    @task
+    def probe(_: Context) -> None:
+        raise BrokenPipeError
+
+    with pytest.raises(BrokenPipeError):
+        InvProgram(name="inv", binary="inv", namespace=Collection(probe)).run(["inv", "probe"])
+
+
+def test_the_flags_of_init_are_explained_after_its_name_too(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        SiteProgram().run(["openssi-build", "--search-root", str(tmp_path), "init", "--help"])
+    assert re.search(r"--uri=STRING +the address", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -43,7 +44,18 @@ class NumberFlag(Argument):
             raise ParseError(f"--{self.name} {value}: expected a number") from None
 
 
-class WordTask(tasks.Task):  # type: ignore[type-arg]
+class ExplainedTask(tasks.Task):  # type: ignore[type-arg]
+    """A task that keeps the texts of its flags: invoke uses them up when it first lists the flags."""
+
+    def get_arguments(self, ignore_unknown_help: bool | None = None) -> list[Argument]:
+        """Return the flags."""
+        help_texts = dict(self.help)
+        arguments = super().get_arguments(ignore_unknown_help)
+        self.help = help_texts
+        return arguments
+
+
+class WordTask(ExplainedTask):
     """A task whose flag ``word`` can be given without its name: ``inv rollback 3`` is ``inv rollback --number 3``."""
 
     word = ""
@@ -61,7 +73,6 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
 
     def get_arguments(self, ignore_unknown_help: bool | None = None) -> list[Argument]:
         """Return the flags; none is positional, since invoke knows only positional words that are required."""
-        help_texts = dict(self.help)
         arguments: list[Argument] = [
             # kind stays int: invoke prints =INT for it, and takes a function for a switch without a value
             NumberFlag(
@@ -73,9 +84,8 @@ class WordTask(tasks.Task):  # type: ignore[type-arg]
             )
             if argument.kind is int
             else argument
-            for argument in super().get_arguments(ignore_unknown_help)  # takes the texts out of self.help
+            for argument in super().get_arguments(ignore_unknown_help)
         ]
-        self.help = help_texts
         for argument in arguments:
             argument.positional = False
             argument.names = tuple(name for name in argument.names if name not in _OF_INV)
@@ -95,22 +105,40 @@ def find_site(configuration: Mapping[str, Any]) -> Path:
 
 
 @contextmanager
+def quiet_when_the_reader_leaves() -> Iterator[None]:
+    """End the program silently, with status 141, when the reader of its output (head, less) has seen enough."""
+    try:
+        try:
+            yield
+        finally:
+            print(end="", flush=True)  # sys.stdout is None if it was closed
+    except BrokenPipeError:
+        output = select.poll()
+        output.register(sys.stdout, select.POLLERR)
+        if not output.poll(0):  # another pipe
+            raise
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes once more at exit
+        sys.exit(141)
+
+
+@contextmanager
 def errors_as_one_line() -> Iterator[None]:
     """End the program after an Error with its line on stderr and status 1; after Ctrl-C, SIGTERM or SIGHUP with 130."""
-    try:
-        with run.interrupted_by_signals():  # keys in memory and started programs must not outlive us
-            yield
-    except Error as problem:
-        print(f"error: {problem}", file=sys.stderr)
-        sys.exit(2 if isinstance(problem, NoTargetError) else 1)
-    except OSError as problem:
-        if problem.filename is None:
-            raise
-        print(f"error: {file_error(problem)}", file=sys.stderr)
-        sys.exit(1)
-    except KeyboardInterrupt:
-        print("interrupted", file=sys.stderr)
-        sys.exit(130)
+    with quiet_when_the_reader_leaves():
+        try:
+            with run.interrupted_by_signals():  # keys in memory and started programs must not outlive us
+                yield
+        except Error as problem:
+            print(f"error: {problem}", file=sys.stderr)
+            sys.exit(2 if isinstance(problem, NoTargetError) else 1)
+        except OSError as problem:
+            if problem.filename is None:
+                raise
+            print(f"error: {file_error(problem)}", file=sys.stderr)
+            sys.exit(1)
+        except KeyboardInterrupt:
+            print("interrupted", file=sys.stderr)
+            sys.exit(130)
 
 
 def _required_parameters(body: Callable[..., None]) -> list[str]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import difflib
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
+from typing import NoReturn
 
 from invoke.exceptions import ParseError
 from invoke.parser.argument import Argument
@@ -17,12 +19,14 @@ from invoke.tasks import Task
 import openssi
 from openssi.core import run
 from openssi_build import keep
-from openssi_build.tasks.decorator import WordTask, errors_as_one_line, find_site
+from openssi_build.tasks.decorator import WordTask, errors_as_one_line, find_site, quiet_when_the_reader_leaves
 from openssi_build.tasks.task_needs import provide_for_tasks
 from openssi_build.upstream import apt
 
 # invoke shows a flag as its own Python object.
 _FLAG = re.compile(r"Flag <Argument: (\S+)[^>]*>")
+_UNKNOWN = re.compile(r"No idea what '([^-].*)' is")
+_LIST_FORMATS = ("flat", "nested", "json")
 # Flags of invoke's runner, which no task uses: --dry would be accepted, and all done nevertheless.
 _OF_RUNNER = {"command-timeout", "config", "dry", "echo", "hide", "prompt-for-sudo-password", "pty", "warn-only"}
 _IN_A_CHAIN = ("build-repo", "renew", "publish", "verify-repo")
@@ -51,6 +55,11 @@ _INSTALLING = (
 class InvProgram(Program):
     """invoke's command line; usage errors are one line on stderr and exit status 2."""
 
+    def run(self, argv: list[str] | None = None, exit: bool = True) -> None:
+        """Carry out the command line."""
+        with quiet_when_the_reader_leaves():
+            super().run(argv, exit)
+
     def core_args(self) -> list[Argument]:
         """Return invoke's flags without those of its runner, and ours; they are accepted before or after the task's name."""
         own = [argument for argument in super().core_args() if argument.name not in _OF_RUNNER]
@@ -72,10 +81,25 @@ class InvProgram(Program):
         try:
             super().parse_tasks()
         except ParseError as problem:
-            text = _FLAG.sub(r"--\1", str(problem)).rstrip("!")
-            hint = f"{self.binary} --help TASK shows the flags of a task, {self.binary} --list the tasks"
-            print(f"error: {text}; {hint}", file=sys.stderr)
-            sys.exit(2)
+            self._refuse(str(problem))
+
+    def parse_cleanup(self) -> None:
+        """Answer --help and --list; a usage error ends the program."""
+        if (kind := self.args["list-format"].value) not in _LIST_FORMATS:
+            self._refuse(f"--list-format {kind}: expected one of {', '.join(_LIST_FORMATS)}")
+        try:
+            super().parse_cleanup()
+        except ParseError as problem:
+            self._refuse(str(problem))
+
+    def _refuse(self, problem: str) -> NoReturn:
+        text = _FLAG.sub(r"--\1", problem).rstrip("!")
+        hint = f"{self.binary} --help TASK shows the flags of a task, {self.binary} --list the tasks"
+        unknown = _UNKNOWN.fullmatch(text)
+        if unknown and (near := difflib.get_close_matches(unknown[1], self.collection.task_names, 1, cutoff=0.8)):
+            hint += f" (did you mean {near[0]}?)"
+        print(f"error: {text}; {hint}", file=sys.stderr)
+        sys.exit(2)
 
     def execute(self) -> None:
         """Provide for all tasks, then carry them out; after Ctrl-C, SIGTERM or SIGHUP the exit status is 130."""

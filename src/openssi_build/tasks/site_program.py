@@ -6,12 +6,11 @@ import os
 from pathlib import Path
 
 from invoke.context import Context
-from invoke.tasks import Task
 
 import openssi
 from openssi_build.settings import ADDRESSES
 from openssi_build.tasks.collection import collect_tasks
-from openssi_build.tasks.decorator import errors_as_one_line
+from openssi_build.tasks.decorator import ExplainedTask, errors_as_one_line
 from openssi_build.tasks.program import InvProgram
 
 _NAME = "openssi-build"
@@ -44,7 +43,7 @@ class SiteProgram(InvProgram):
         else:
             self.collection = collect_tasks(site or start)
         if "init" not in self.collection:
-            self.collection.add_task(Task(init, help=dict(_INIT_HELP), auto_shortflags=False))
+            self.collection.add_task(ExplainedTask(init, help=dict(_INIT_HELP), auto_shortflags=False))
 
 
 def main() -> None:
