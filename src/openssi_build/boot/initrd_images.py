@@ -175,7 +175,7 @@ def _firmware(cache: Path, packages: Sequence[str], source: apt.Apt) -> tuple[li
             trees.append(unpack_packages(cache / "unpacked", [source.download([package])[package]]))
         except apt.UnknownPackageError as problem:
             if package not in InitrdSettings().firmware:
-                problems.append(f"no firmware from {package}: {problem}")
+                problems.append(f"no firmware from {package}: {problem.message} (see key 'firmware' in openssi.toml)")
     return trees, problems
 
 

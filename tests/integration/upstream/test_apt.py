@@ -276,6 +276,7 @@ def test_firmware_that_debian_lacks_is_a_warning_and_firmware_that_cannot_be_fet
     assert [problem.partition(" (")[0] for problem in problems] == [
         "no firmware from firmware-none: firmware-none: not in Debian trixie"
     ]
+    assert problems[0].endswith("(see key 'firmware' in openssi.toml)")
     mirror.repo.rename(mirror.base / "away")
     os.utime(source.root / "updated", (1, 1))
     (next((mirror.base / "client/debs").glob("*/*.deb"))).unlink()
