@@ -60,7 +60,7 @@ def test(
     minutes: int = 0,
     shard: str = "",
 ) -> None:
-    """Run lint and the tests (half an hour on 2 cores)."""
+    """Run lint and the tests (about an hour on 2 cores)."""
     from openssi_build.dev import checks
     from openssi_build.dev.file_runs import Piece
 

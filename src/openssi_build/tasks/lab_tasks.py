@@ -35,7 +35,7 @@ def lab(
     installer: bool = False,
     fresh: bool = False,
 ) -> None:
-    """Try it: a cluster in virtual machines (10 minutes once).
+    """Try it: a cluster in virtual machines (slow only once).
 
     It is installed by the guide, saved, and left running. Later calls resume the saved one in seconds.
     """
@@ -51,7 +51,7 @@ def lab(
     }
 )
 def demo(project: Project, unattended: bool = False, picture: Path | None = None) -> None:
-    """See it: the demo in virtual machines (15 minutes once).
+    """See it: the demo in virtual machines (slow only once).
 
     ssi-demo runs beside ssi-top on a copy of a saved trial cluster, which ends with it.
     """
