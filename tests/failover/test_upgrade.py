@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded by apt while it runs, restarts node by node, and has lost nothing."""
+"""A cluster of an earlier release is upgraded by apt while it runs, restarts as README.upgrade says, and has lost nothing."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from support.releases.named_releases import read_named_releases
 from support.tools import needs
 
 import openssi
+from openssi.cluster.ha.failover_settings import IN_LAYER, LAYER_SETTINGS
 from openssi.core import files
 from openssi_build.lab import disk_image, machines
 from openssi_build.lab.installed_members import NUMBERS
@@ -24,6 +25,7 @@ pytestmark = [pytest.mark.boot, pytest.mark.timeout(4 * 3600)]
 
 RELEASES = read_named_releases()
 ALL_UP = r"^1: UP[\s\S]*^2: UP[\s\S]*^3: UP"
+HAS_NEW_RUNTIME = f"{IN_LAYER} grep -q ^hang= /{LAYER_SETTINGS}"
 # What all nodes share, then what each has of its own.
 KEPT = (
     "/etc/clustertab /etc/clustername /etc/fstab /etc/mkinitrd/modules /etc/ssh/ssh_host_ed25519_key.pub",
@@ -122,15 +124,21 @@ def test_three_nodes_with_root_failover_are_upgraded(
     project: Project, built_repo: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     needs("mmdebstrap")
-    top, newest = tmp_path_factory.mktemp("upgrade"), [*RELEASES.values()][-1]
-    with open_release(Members, newest, project, make_debian_disk(project, top), top / "lab") as members:
+    top, release = tmp_path_factory.mktemp("upgrade"), RELEASES["ebd32f8c"]
+    with open_release(Members, release, project, make_debian_disk(project, top), top / "lab") as members:
         members.resume(three_members)
         members.move_root(1)  # it alone reaches the repository
         sums, boots = settle_in(members), read_boots(members)
         upgrade(members, built_repo)
         expect_whole(members, sums)
-        members.roll(3, [2, 1, 3])
-        assert members.server(NUMBERS) == 2
+        # That release configures Pacemaker differently. Until all restart together, each keeps its HA runtime, also after a reboot.
+        members.ok("ssi-shutdown --rolling 2>&1 | grep 'has new settings.*ssi-shutdown -r'", on=3)
+        members.reboot(2)
+        members.move_root(2)  # it ends last, with the new initrd and the old runtime
+        members.ok(f"! {HAS_NEW_RUNTIME}", on=2)
+        members.shut_down("ssi-shutdown -r -t 1500", on=3)
+        members.start_members()
+        members.ok(f"onall {HAS_NEW_RUNTIME} && ssi-shutdown --rolling --dry-run")
         expect_whole(members, sums)
         expect_new_boots(members, boots.values())
         members.lose_server()
