@@ -167,6 +167,14 @@ def test_a_new_kernel_and_a_new_layer_reach_one_node_after_the_other(members: Me
         members.wait_for_equal_copies()
 
 
+def test_a_rolling_reboot_ends_with_the_node_on_which_it_is_typed(members: Members) -> None:
+    members.resume(switched_on)
+    first = members.server(PAIR)
+    members.roll(3 - first, [first, 3 - first])
+    assert members.server(PAIR) == first
+    members.wait_for_equal_copies()
+
+
 def test_the_cluster_restarts_right_after_a_move(members: Members) -> None:
     members.resume(switched_on)
     members.shut_down("ssi-failover move && ssi-shutdown -r -t 1500", on=members.server(PAIR))
