@@ -12,7 +12,6 @@ import io
 import os
 import shutil
 import stat
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO
@@ -286,7 +285,8 @@ def _write(target: Path, content: IO[bytes]) -> None:
             stream.flush()
             # HTTP clients distinguish versions by the second. A date of the future is not ours: after the last one that the
             # filesystem knows none can follow, and clients would take the file for unchanged forever.
-            if int(os.fstat(stream.fileno()).st_mtime) <= before < time.time() + AHEAD:
+            now = int(os.fstat(stream.fileno()).st_mtime)  # a file server has its own clock
+            if now <= before < now + AHEAD:
                 os.utime(stream.fileno(), (before + 1, before + 1))
             os.fchmod(stream.fileno(), 0o644)
             os.fsync(stream.fileno())

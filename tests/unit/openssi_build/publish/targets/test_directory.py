@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from openssi.core import files
 from openssi.core.errors import Error
+from openssi_build.publish.targets.base import AHEAD
 from openssi_build.publish.targets.directory import DirectoryTarget
 from openssi_build.publish.tree import TreeItem
 
@@ -68,3 +71,17 @@ def test_files_are_written_read_and_removed_below_new_directories(tmp_path: Path
     target.delete([NAME, "pool/none"])
     target.remove_directories(["pool/probe", "pool"])
     assert sorted(target.listing()) == ["pool/link", "top"]
+
+
+@pytest.mark.parametrize("behind_s", [0, 2 * AHEAD])
+def test_each_version_gets_a_later_second_also_where_the_file_server_has_another_clock(
+    behind_s: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = time.time
+    monkeypatch.setattr(time, "time", lambda: clock() - behind_s)
+    target = DirectoryTarget("www", tmp_path, wait=1)
+    seconds = []
+    for version in range(20):
+        target.write("InRelease", b"%d" % version)
+        seconds.append(files.modified_second(tmp_path / "InRelease"))
+    assert seconds == sorted(set(seconds))
