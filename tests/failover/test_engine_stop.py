@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from support.cluster import package_chroot
-from support.ha.member_consoles import expect_no_reset, find_server
+from support.ha.member_consoles import expect_no_reset, find_server, type_in_layer
 from support.ha.member_watch import Watch
 from support.tools import needs
 from support.waiting import PATIENCE_S, eventually
@@ -57,6 +57,15 @@ def test_a_member_whose_corosync_has_crashed_says_so_before_its_reset(watch: Wat
     machine.wait_end(PATIENCE_S)
     assert "corosync has ended" in machine.text and "Cluster connection terminated" in machine.text
     assert re.search(r"UNHEALTHY[\s\S]*failover: .* \[(MAIN|TOTEM|QUORUM|KNET) *\]", machine.text)
+
+
+def test_a_member_that_counts_as_fenced_shows_pacemakers_reason_before_its_reset(watch: Watch) -> None:
+    """So it goes with one that starts while the others wait for its watchdog."""
+    watch.wait_for_all()
+    machine = watch.members.lab.machines[3]
+    type_in_layer(watch.members.lab.machines[1], "stonith_admin --confirm node3")
+    machine.wait_end(PATIENCE_S)
+    assert re.search(r"UNHEALTHY[\s\S]*failover: .*crit: We were allegedly just fenced", machine.text)
 
 
 def test_a_member_whose_last_daemons_end_slowly_is_not_reset(lab: Lab) -> None:
