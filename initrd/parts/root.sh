@@ -16,6 +16,7 @@ mount_shared_root() {
     if [ -e /run/ssi/failover ]; then
         advice="root failover waits for quorum among nodes $(cut -d ' ' -f 1 /etc/failover.members | tr '\n' ' ')and for one of them to serve the root."
         advice="$advice If the others are broken: power them off, and boot a node that has the root disk with ssi.alone (see ha-recovery in the manual)"
+        failures=1 # no error for the first ten attempts: they fail at each start of the cluster
     fi
     until output=$(mount -t nfs4 -o "$options" "$ssi_server:/" /root 2>&1); do
         try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: }; $advice"

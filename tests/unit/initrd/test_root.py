@@ -60,7 +60,7 @@ def test_a_machine_that_left_the_cluster_is_not_the_node_of_its_old_entry(
 
 
 @pytest.mark.parametrize("member", [True, False])
-def test_a_member_of_root_failover_names_the_members_that_it_waits_for_and_the_override(
+def test_a_member_of_root_failover_waits_a_while_and_then_names_the_members_and_the_override(
     tmp_path: Path, member: bool
 ) -> None:
     (tmp_path / "failover.members").write_text("1 10.0.0.1 1\n2 10.0.0.2 1\n5 10.0.0.5 0\n")
@@ -69,11 +69,14 @@ def test_a_member_of_root_failover_names_the_members_that_it_waits_for_and_the_o
     part = (ROOT / "initrd/parts/root.sh").read_text()
     for directory in ("/run/ssi/", "/etc/", "/sys/module/nfs/parameters/"):
         part = part.replace(directory, f"{tmp_path}/")
-    stand_ins = 'hostname() { :; }\nload() { :; }\nsay() { :; }\nmount() { false; }\ntry_again() { echo "$*"; exit; }'
-    script = f"{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2\nmount_shared_root"
+    idle = "".join(f"{name}() {{ :; }}\n" for name in ("hostname", "load", "say", "sleep"))
+    stand_ins = idle + 'mount() { false; }\ncomplain() { echo "$*"; exit; }'
+    console = (ROOT / "initrd/parts/console.sh").read_text()
+    script = f"{console}\n{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2\nmount_shared_root"
     (line,) = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
     assert ("quorum among nodes 1 2 5 " in line and "ssi.alone" in line) == member
     assert ("is the init node up" in line) != member
+    assert ("(attempt 1;" in line) != member
 
 
 @pytest.mark.parametrize("initrd", ["ours", "debian"])
