@@ -35,6 +35,7 @@ _SLOW_S = 60.0  # checking the boot images rebuilds them in memory
 _COLOURS = {UP: "32", DOWN: "31", NEVERUP: "90"}
 _CLOCK_S = 5.0  # a busy node reads a datagram late, which looks like an offset
 _LOW_MEMORY = 0.05  # of all memory
+_UNKNOWN = 3  # the highest exit status that monitoring programs know
 
 
 def _parser() -> Parser:
@@ -67,7 +68,10 @@ def main(argv: Sequence[str]) -> int:
     root = root_directory()
     if options.check:
         if configuration.this_node_number(root) is not None and not configuration.is_init_node(root):
-            return remote_commands.forward_command("init", ["ssi-status", *argv])
+            status = remote_commands.forward_command("init", ["ssi-status", *argv])
+            if status > _UNKNOWN and not options.prometheus:
+                return _report_unknown("the init node has not answered (cluster -v)", as_json=options.json)
+            return status
         if not options.prometheus:
             return check_init_node(root, as_json=options.json)
     if options.prometheus:
@@ -103,8 +107,7 @@ def check_init_node(root: Path, *, as_json: bool) -> int:
     try:
         cluster = configuration.load_cluster(root)
     except Error as error:
-        print(json.dumps({"status": "unknown", "reason": str(error)}) if as_json else f"unknown: {error}")
-        return 3
+        return _report_unknown(str(error), as_json=as_json)
     checks: dict[str, health.Check] = {
         "nodes": lambda: _find_node_problems(root),
         "images": lambda: [Problem("images", line) for line in installed_images.list_image_problems(root)],
@@ -117,6 +120,11 @@ def check_init_node(root: Path, *, as_json: bool) -> int:
     else:
         print("\n".join(map(str, problems)) or "all is well")
     return status
+
+
+def _report_unknown(reason: str, *, as_json: bool) -> int:
+    print(json.dumps({"status": "unknown", "reason": reason}) if as_json else f"unknown: {reason}")
+    return _UNKNOWN
 
 
 def _find_node_problems(root: Path) -> list[Problem]:

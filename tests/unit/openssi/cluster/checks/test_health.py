@@ -19,6 +19,7 @@ from openssi.cluster.config import configuration
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.config.interfaces import Interface
 from openssi.cluster.provision import nodes
+from openssi.cluster.remote import remote_commands
 from openssi.commands import ssi_status
 from openssi.core.errors import Error
 from openssi.core.network import link_probes
@@ -251,6 +252,17 @@ def test_without_membership_the_rest_is_checked_and_without_a_table_nothing(
     (cluster.root / configuration.TABLE).unlink()
     assert invoke(monkeypatch, ssi_status, "--check") == 3
     assert capsys.readouterr().out.startswith("unknown: ")
+
+
+@pytest.mark.parametrize(("there", "status"), [(0, 0), (2, 2), (remote_commands.UNREACHED, 3), (128 + 9, 3)])
+def test_another_node_gives_monitoring_a_status_that_it_knows(cluster, monkeypatch, capsys, there, status):
+    monkeypatch.setattr(configuration, "this_node_number", lambda _: 2)
+    monkeypatch.setattr(configuration, "is_init_node", lambda _: False)
+    monkeypatch.setattr(remote_commands, "forward_command", lambda *_: there)
+    assert invoke(monkeypatch, ssi_status, "--check") == status
+    assert capsys.readouterr().out.startswith("unknown: the init node") == (status == 3)
+    assert invoke(monkeypatch, ssi_status, "--check", "--json") == status
+    assert status != 3 or json.loads(capsys.readouterr().out)["status"] == "unknown"
 
 
 def test_ports_mounts_and_delegations_of_a_running_init_node_are_checked(
