@@ -272,11 +272,11 @@ def _require_other_copy(cluster: Cluster) -> None:
 
 
 def _require_layer(cluster: Cluster) -> None:
-    if not failover_settings.is_member(cluster.root):
-        raise Error(
-            "this node did not boot with the HA runtime",
-            hint=f"ask on node {cluster.init_node.number}; after ssi-failover on, restart the cluster: ssi-shutdown -r",
-        )
+    if failover_settings.is_member(cluster.root):
+        return
+    if configuration.is_init_node(cluster.root):
+        raise Error("root failover is enabled, and begins with the next restart of the cluster", hint="ssi-shutdown -r")
+    raise Error("this node did not boot with the HA runtime", hint=f"ask on node {cluster.init_node.number}")
 
 
 def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool) -> int:
@@ -346,7 +346,7 @@ def _set_up(root: Path, options: argparse.Namespace) -> int:
     with failover_settings.lock_members(root):
         failover_settings.require_off(root)
         _carry_out(configuration.load_cluster(root), plan.settings, copies, options, is_first=True, warn=warn)
-    print(*setup_plan.list_last_steps(plan), sep="\n")
+    print("", *setup_plan.list_last_steps(plan), sep="\n")
     return 0
 
 

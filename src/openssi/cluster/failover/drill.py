@@ -119,6 +119,7 @@ def run_drill(root: Path, planned: Sequence[DrillStep], say: Say) -> list[DrillS
         say(f"{describe_step(step)} ...")
         try:
             done = _take_step(root, step)
+            say(f"  ready again after {done.ready_s:.0f} s")
         except Error as problem:
             done = replace(step, verdict=f"failed: {problem}")
         steps[steps.index(step)] = done

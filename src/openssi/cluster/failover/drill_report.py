@@ -26,7 +26,11 @@ def conduct_drill(
     with nullcontext() if dry else drill.lock_drill(root, say):
         steps = drill.plan_drill(configuration.load_cluster(root), settings) if is_new else drill.read_drill(root)
         if planned := drill.list_open_steps(steps):
-            say(f"The drill: {'; '.join(map(describe_step, planned))}. A fence resets the node.")
+            say(
+                f"The drill: {'; '.join(map(describe_step, planned))}. A fence resets the node, and lasts until it has booted."
+            )
+            if DrillStep(drill.FENCE, own := configuration.this_node_number(root) or 0) in planned:
+                say(f"Your login ends when node {own} is fenced; another node then completes the drill.")
             if dry or not confirm():
                 return int(not dry)
             steps = drill.run_drill(root, steps, say)

@@ -289,9 +289,12 @@ def describe_setup(plan: SetupPlan) -> Iterator[str]:
     yield from (f"  DRBD replica: {text}" for text in plan.more_copies)
     if by_hand := [node.number for node in failover_settings.list_fenced_by_hand(plan.target, plan.settings)]:
         yield f"Node {format_ranges(by_hand)}: {failover_settings.BY_HAND}. Failover will wait for you."
+        planned = {node.number for node in plan.nodes}
+        if spare := [node.number for node in plan.cluster.nodes if node.number not in planned]:
+            yield f"A third HA node avoids that: add --boot {spare[0]}:DEVICE."
     how = "reset by watchdog" if plan.others[0].watchdog else "rebooted"
     others = format_ranges([node.number for node in plan.others])
-    yield f"Node {others}: {how} now, which ends all programs there, and expected back from the boot device."
+    yield f"Node {others}: will be {how}, which ends all programs there, and must come back from the boot device."
     yield f"Only then does node {first} get its boot device, and the root disk stops being bootable."
     if bios := [node.number for node in plan.others if node.firmware == "BIOS"]:
         yield f"Node {format_ranges(bios)}: the boot device must be first in the boot order of the BIOS by now."

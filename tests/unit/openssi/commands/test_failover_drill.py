@@ -62,6 +62,8 @@ def test_each_node_is_fenced_once_and_the_root_ends_where_it_was(played, monkeyp
     table = capsys.readouterr().out
     assert re.search(r"^fence node 1 +12\.5 s +[\d.]+ s +[\d.]+ s  passed$", table, re.MULTILINE)
     assert table.count("passed") == 5
+    assert re.search(r"^fence node 2 \.\.\.\n  ready again after \d+ s\nfence node 3 ", table, re.MULTILINE)
+    assert "Your login ends" not in table
 
 
 @pytest.mark.parametrize(
@@ -74,7 +76,8 @@ def test_each_node_is_fenced_once_and_the_root_ends_where_it_was(played, monkeyp
 def test_another_node_fences_the_one_that_drills(own, here, heir, there, played, monkeypatch, capsys):
     played.own = own
     assert call(ALL, monkeypatch) == 0
-    assert capsys.readouterr().out.endswith(f"{drill.FINISH}\n")
+    printed = capsys.readouterr().out
+    assert f"Your login ends when node {own} is fenced" in printed and printed.endswith(f"{drill.FINISH}\n")
     played.own = heir
     assert call(f"{drill.FINISH} --yes", monkeypatch) == 0
     played.own = own

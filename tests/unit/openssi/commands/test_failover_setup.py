@@ -44,11 +44,19 @@ def test_the_others_come_back_from_their_devices_before_the_first_node_is_touche
     assert capsys.readouterr().out.endswith("first in the boot order of its firmware\nnow type: ssi-shutdown -r\n")
 
 
+def test_until_the_restart_the_status_on_the_first_node_names_it_alone(nodes, monkeypatch, capsys):
+    assert call(f"{ON} --yes", monkeypatch) == 0
+    capsys.readouterr()
+    assert call("ssi-failover", monkeypatch) == 1
+    assert capsys.readouterr().err.endswith("begins with the next restart of the cluster (ssi-shutdown -r)\n")
+
+
 def test_two_nodes_need_no_watchdog(nodes, monkeypatch, capsys):
     nodes.uefi = {1}  # and its firmware takes no entry
     assert call("ssi-failover on --boot 1:/dev/sda --boot node2:/dev/sda --yes", monkeypatch) == 0
     printed = capsys.readouterr().out
     assert "Node 1-2: needs manual fencing" in printed and "put /dev/sda first in the boot order" in printed
+    assert "A third HA node avoids that: add --boot 3:DEVICE." in printed
     assert "2: reboot" in nodes.changes and "2: watchdog" not in nodes.changes
 
 

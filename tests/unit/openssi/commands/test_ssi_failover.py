@@ -325,6 +325,7 @@ def test_a_node_is_fenced_by_the_engine_which_must_not_hide_a_wrong_board(
     path.parent.mkdir(parents=True)
     path.write_text(line)
     monkeypatch.setattr(failover_settings, "is_member", lambda _: "HA runtime" not in says)
+    monkeypatch.setattr(configuration, "is_init_node", lambda _: "HA runtime" not in says)
     monkeypatch.setattr(pacemaker, "query_engine", lambda: members)
     monkeypatch.setattr(quorum, "require_majority_without", lambda *_: None)
     monkeypatch.setattr(configuration, "this_node_number", lambda _: 2 if "its own" in says else 1)
