@@ -49,11 +49,14 @@ give_up() {
     sleep 60
 }
 
-# For failures that may be temporary: print the first and every tenth; with ssi.debug, a shell after the third.
+# try_again MESSAGE [FIRST], for failures that may be temporary: print that of attempt FIRST (1 to 10), and every tenth after it.
+# With ssi.debug, print the very first, and open a shell after the third.
 failures=0
 try_again() {
     failures=$((failures + 1))
-    [ $((failures % 10)) != 1 ] || complain "$* (attempt $failures; retrying)"
+    first_shown=${2:-1}
+    [ -z "$ssi_debug" ] || first_shown=1
+    [ $(((failures - first_shown) % 10)) != 0 ] || complain "$* (attempt $failures; retrying)"
     if [ -n "$ssi_debug" ] && [ "$failures" = 3 ]; then shell; fi
     sleep 2
 }

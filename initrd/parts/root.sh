@@ -13,13 +13,14 @@ mount_shared_root() {
     options="$options,lookupcache=positive,acdirmin=2,acdirmax=2${ssi_opts:+,$ssi_opts}"
     say "mounting $ssi_server:/ as node $ssi_node"
     advice="is the init node up, does it export the root to this address?"
+    first_error=1
     if [ -e /run/ssi/failover ]; then
         advice="root failover waits for quorum among nodes $(cut -d ' ' -f 1 /etc/failover.members | tr '\n' ' ')and for one of them to serve the root."
         advice="$advice If the others are broken: power them off, and boot a node that has the root disk with ssi.alone (see ha-recovery in the manual)"
-        failures=1 # no error for the first ten attempts: they fail at each start of the cluster
+        first_error=10 # the attempts before it fail at each start of the cluster
     fi
     until output=$(mount -t nfs4 -o "$options" "$ssi_server:/" /root 2>&1); do
-        try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: }; $advice"
+        try_again "$ssi_server:/ cannot be mounted over NFS 4.2 from $address: ${output##*failed: }; $advice" "$first_error"
     done
     failures=0
     role=node

@@ -59,9 +59,9 @@ def test_a_machine_that_left_the_cluster_is_not_the_node_of_its_old_entry(
     assert printed == (b"refused\n" if refused else b"")
 
 
-@pytest.mark.parametrize("member", [True, False])
+@pytest.mark.parametrize(("member", "debug", "attempt"), [(True, "", 10), (True, "1", 1), (False, "", 1)])
 def test_a_member_of_root_failover_waits_a_while_and_then_names_the_members_and_the_override(
-    tmp_path: Path, member: bool
+    tmp_path: Path, member: bool, debug: str, attempt: int
 ) -> None:
     (tmp_path / "failover.members").write_text("1 10.0.0.1 1\n2 10.0.0.2 1\n5 10.0.0.5 0\n")
     if member:
@@ -72,11 +72,11 @@ def test_a_member_of_root_failover_waits_a_while_and_then_names_the_members_and_
     idle = "".join(f"{name}() {{ :; }}\n" for name in ("hostname", "load", "say", "sleep"))
     stand_ins = idle + 'mount() { false; }\ncomplain() { echo "$*"; exit; }'
     console = (ROOT / "initrd/parts/console.sh").read_text()
-    script = f"{console}\n{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2\nmount_shared_root"
+    script = f"{console}\n{part}\n{stand_ins}\nssi_server=10.0.0.254 ssi_node=2 ssi_debug={debug}\nmount_shared_root"
     (line,) = run.output(["sh", "-c", script], timeout=60).decode().splitlines()
     assert ("quorum among nodes 1 2 5 " in line and "ssi.alone" in line) == member
     assert ("is the init node up" in line) != member
-    assert ("(attempt 1;" in line) != member
+    assert f"(attempt {attempt};" in line
 
 
 @pytest.mark.parametrize("initrd", ["ours", "debian"])
