@@ -111,18 +111,22 @@ def list_open_steps(steps: Sequence[DrillStep]) -> list[DrillStep]:
 def run_drill(root: Path, planned: Sequence[DrillStep], say: Say) -> list[DrillStep]:
     """Take the open steps, until one fails or would fence this node; return all, as they are recorded. The caller holds the lock."""
     steps, own = list(planned), configuration.this_node_number(root)
-    while True:
-        files.write_file(root / RECORD, json.dumps([asdict(step) for step in steps], indent=1) + "\n")
-        step = next(iter(list_open_steps(steps)), None)
-        if step is None or step == DrillStep(FENCE, own or 0):
-            return steps
+    _write_drill(root, steps)
+    while (step := next(iter(list_open_steps(steps)), None)) and step != DrillStep(FENCE, own or 0):
         say(f"{describe_step(step)} ...")
         try:
             done = _take_step(root, step)
-            say(f"  ready again after {done.ready_s:.0f} s")
         except Error as problem:
             done = replace(step, verdict=f"failed: {problem}")
         steps[steps.index(step)] = done
+        _write_drill(root, steps)  # before any output: the terminal may be gone
+        if done.verdict == PASSED:
+            say(f"  ready again after {done.ready_s:.0f} s")
+    return steps
+
+
+def _write_drill(root: Path, steps: Sequence[DrillStep]) -> None:
+    files.write_file(root / RECORD, json.dumps([asdict(step) for step in steps], indent=1) + "\n")
 
 
 def hand_over(root: Path) -> int:

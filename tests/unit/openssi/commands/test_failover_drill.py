@@ -94,6 +94,16 @@ def test_the_drill_ends_at_the_first_failure(played, monkeypatch, capsys):
     assert re.search(r"fence node 3 .* failed: node 2: still runs\nmove .* not run", capsys.readouterr().out)
 
 
+def test_a_step_is_on_record_even_if_the_terminal_is_gone_after_it(played):
+    def say(line):
+        if played.orders:
+            raise BrokenPipeError
+
+    with pytest.raises(BrokenPipeError):
+        drill.run_drill(played.root, [drill.DrillStep(drill.FENCE, 2)], say)
+    assert [step.verdict for step in drill.read_drill(played.root)] == [drill.PASSED]
+
+
 def test_nothing_is_reset_unasked_or_in_a_cluster_that_would_not_survive_it(played, monkeypatch, capsys):
     assert [call(f"ssi-failover test {more}", monkeypatch) for more in ("--all", "--all --dry-run", "--finish")] == [
         1,
