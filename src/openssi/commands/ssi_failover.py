@@ -6,9 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import nullcontext
-from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
 from openssi.cluster.config import configuration
@@ -17,23 +15,18 @@ from openssi.cluster.failover import (
     drbd,
     drbd_metadata,
     drill_report,
-    enable,
     failover_state,
-    failover_update,
     fence_trial,
-    setup,
-    setup_plan,
+    switch_on,
     switching,
 )
 from openssi.cluster.ha import failover_members, failover_settings, pacemaker, quorum
 from openssi.cluster.ha.failover_settings import FailoverSettings
-from openssi.cluster.membership import node_sets
 from openssi.cluster.remote import remote_commands
 from openssi.commands import print_warning, root_directory
 from openssi.commands.parsers import Parser, make_parser
 from openssi.core import prompt, run
 from openssi.core.errors import Error
-from openssi.core.network.addresses import parse_ipv4
 from openssi.core.network.network_links import parse_links
 from openssi.cvip.cvip_address import find_outside_card
 
@@ -154,7 +147,8 @@ def main(argv: Sequence[str]) -> int:
     # A lost login must not leave a node switched off, or root failover half on.
     with run.interrupted_by_signals():
         if options.boot:
-            return _set_up(root, options)
+            confirm = partial(_is_confirmed, "Enable root failover", options, "nothing is changed without --yes")
+            return switch_on.set_up_failover(root, _read_request(options), _make_report(), confirm)
         if options.all or options.finish:
             return _drill(root, options)
         with failover_settings.lock_members(root, dry=not writes):
@@ -164,8 +158,9 @@ def main(argv: Sequence[str]) -> int:
 def _answer(cluster: Cluster, options: argparse.Namespace) -> int:
     root = cluster.root
     settings = failover_settings.read_failover_settings(root)
-    if options.action == "on":
-        return _switch_on(cluster, settings, options)
+    if options.action == "on" or (options.action == "update" and settings):
+        switch_on.apply_request(cluster, settings, _read_request(options), _make_report())
+        return 0
     if options.action == "takeover":
         print(pacemaker.confirm_switched_off(root, cluster.find(options.switched_off).number, dry=options.dry_run))
         return 0
@@ -181,9 +176,6 @@ def _answer_while_on(cluster: Cluster, settings: FailoverSettings, options: argp
     match options.action:
         case "off":
             switching.switch_off(cluster, print, print_warning, dry=options.dry_run)
-            return 0
-        case "update":
-            _carry_out(cluster, settings, (), options)
             return 0
         case "discard":
             return _discard(cluster, settings, options)
@@ -300,88 +292,22 @@ def _print_state(cluster: Cluster, settings: FailoverSettings, *, as_json: bool)
     return status
 
 
-def _with_options(cluster: Cluster, settings: FailoverSettings, options: argparse.Namespace) -> FailoverSettings:
-    """Return ``settings`` with what the options of on change, but for the replicas."""
-    if options.witness:
-        settings = replace(settings, witnesses=tuple(node_sets.choose_nodes(cluster, options.witness, [], [])))
-    if options.witness_host:
-        settings = replace(settings, witness_host=parse_ipv4(options.witness_host))
-    if options.reserve_disk:
-        if settings.copies:
-            raise Error(
-                "--reserve-disk: expected shared storage, but the nodes have DRBD replicas", hint="see README.drbd"
-            )
-        settings = replace(settings, reserve_disk=True)
-    times = {name: value for name in ("token_ms", "watchdog_s") if (value := getattr(options, name)) is not None}
-    try:
-        return replace(settings, **times)
-    except ValueError as problem:
-        raise Error(str(problem).replace("key '", "--").replace("':", ":")) from None
+def _read_request(options: argparse.Namespace) -> switch_on.OnRequest:
+    return switch_on.OnRequest(
+        boots=options.boot,
+        copies=options.copy,
+        witnesses=options.witness or (),
+        witness_host=options.witness_host,
+        reserve_disk=options.reserve_disk,
+        token_ms=options.token_ms,
+        watchdog_s=options.watchdog_s,
+        yes=options.yes,
+        dry=options.dry_run,
+    )
 
 
-def _switch_on(cluster: Cluster, present: FailoverSettings | None, options: argparse.Namespace) -> int:
-    if present is None:
-        if not cluster.settings.root_failover:
-            raise Error("on: expected the boot device of each HA node", hint=failover_members.format_on_line(cluster))
-        if failover_settings.is_member(cluster.root):
-            raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
-    settings = _with_options(cluster, present or FailoverSettings(enable.find_root_device()), options)
-    _carry_out(cluster, settings, options.copy, options, is_first=present is None)
-    return 0
-
-
-def _set_up(root: Path, options: argparse.Namespace) -> int:
-    """Enable root failover with the boot devices of --boot, after the plan and one question."""
-    plan, warn = _plan_setup(root, options), cache(print_warning)
-    print(*setup_plan.describe_setup(plan), sep="\n", flush=True)
-    for line in (*switching.list_losses(plan.target), *_list_missing_cards(plan.target)):
-        warn(line)
-    if options.dry_run:
-        return 0
-    if not _is_confirmed("Enable root failover", options, "nothing is changed without --yes"):
-        return 1
-    if not options.yes and _plan_setup(root, options) != plan:  # the answer may take hours
-        raise Error("the nodes or their disks have changed meanwhile, so nothing is done", hint="repeat the command")
-    copies = setup.prepare_nodes(plan, partial(print, flush=True))
-    with failover_settings.lock_members(root):
-        failover_settings.require_off(root)
-        _carry_out(configuration.load_cluster(root), plan.settings, copies, options, is_first=True, warn=warn)
-    print("", *setup_plan.list_last_steps(plan), sep="\n")
-    return 0
-
-
-def _plan_setup(root: Path, options: argparse.Namespace) -> setup_plan.SetupPlan:
-    if (root / failover_settings.SETTINGS).exists():
-        raise Error(
-            "--boot: root failover is already enabled",
-            hint="ssi-failover update completes an on that was cut short; ssi-chnode NODE --device changes a boot device",
-        )
-    if failover_settings.is_member(root):
-        raise Error(failover_members.PENDING_END, hint="ssi-shutdown -r first")
-    cluster = configuration.load_cluster(root)
-    settings = _with_options(cluster, FailoverSettings(enable.find_root_device()), options)
-    return setup_plan.plan_setup(cluster, settings, options.boot, options.copy)
-
-
-def _carry_out(
-    cluster: Cluster,
-    settings: FailoverSettings,
-    copies: Sequence[str],
-    options: argparse.Namespace,
-    *,
-    is_first: bool = False,
-    warn: prompt.Say = print_warning,
-) -> None:
-    """Check that each member can take part with the new ``copies``, then write what it boots from; undo it all if this ``is_first``, and fails."""
-    dry = options.dry_run
-    if copies:
-        settings = drbd.find_copies(cluster, settings, copies)
-    update = failover_update.plan_failover_update(cluster, settings, warn, dry=dry, new_copies=bool(copies))
-    untried = switching.list_untried_devices(update) if is_first else ()
-    for line in (*switching.list_losses(cluster), *_list_missing_cards(cluster), *untried):
-        warn(line)
-    with switching.undo_on_failure(cluster, print, print_warning) if is_first and not dry else nullcontext():
-        switching.carry_out(update, copies, print, warn, new_witness=bool(options.witness_host), dry=dry)
+def _make_report() -> switch_on.OnReport:
+    return switch_on.OnReport(partial(print, flush=True), print_warning, _list_missing_cards)
 
 
 def _is_confirmed(question: str, options: argparse.Namespace, refusal: str, hint: str = "") -> bool:
