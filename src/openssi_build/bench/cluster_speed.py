@@ -141,10 +141,11 @@ def measure_onall(root: Path, *, times: int = 3) -> BenchRow:
         )
         if os.geteuid() == 0:
             Path("/run/sshd").mkdir(exist_ok=True)
-        env = {"OPENSSI_ROOT": name, "PYTHONPATH": str(root / "src"), "PATH": f"{root / 'bin'}:{run.PATH}"}
+        tools = root / "node/tools/usr/bin"
+        env = {"OPENSSI_ROOT": name, "PYTHONPATH": str(root / "src"), "PATH": f"{tools}:{run.PATH}"}
         addresses = ["-w", f"10.0.0.[2-{NODES - 1}]", "-f", str(parallel_commands.FAN_OUT), "-o", f"-F {client}"]
         commands: dict[str, list[str | Path]] = {
-            "onall": [sys.executable, root / "node/tools/usr/bin/onall", "--others", "true"],
+            "onall": [sys.executable, tools / "onall", "--others", "true"],
             "clush": [Path(sys.executable).with_name("clush"), "-S", *addresses, "true"],
         }
         seconds: dict[str, list[float]] = {title: [] for title in commands}
