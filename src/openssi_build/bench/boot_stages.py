@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import statistics
 import time
 from collections.abc import Callable, Mapping, Sequence
 
@@ -39,8 +38,9 @@ def time_boot(lab: Lab, number: int, argv: Sequence[str]) -> dict[str, float]:
 def compare_boots(
     sides: Mapping[str, Callable[[], dict[str, float]]], bar: float | None, times: int, say: Callable[[str], None]
 ) -> list[BenchRow]:
-    """Return the medians of ``times`` calls of time_boot() on each of two ``sides``; the second is the peer.
+    """Return the stages of one of ``times`` pairs of time_boot() on two ``sides``; the second is the peer.
 
+    It is the pair with the median ratio: a host changes its speed, so only boots that follow each other compare.
     ``bar`` becomes that of the sum's row.
     """
     boots = []
@@ -48,8 +48,6 @@ def compare_boots(
         boots.append(sides[name]())
         say(f"{name}: {boots[-1][_TOTAL]:.0f} s")
     _, peer = sides
-    rows = []
-    for stage in boots[0]:
-        ours, theirs = (statistics.median(boot[stage] for boot in boots[turn::2]) for turn in (0, 1))
-        rows.append(BenchRow(stage, ours, peer, theirs, "s", bar if stage == _TOTAL else None))
-    return rows
+    pairs = sorted(zip(boots[::2], boots[1::2], strict=True), key=lambda pair: pair[0][_TOTAL] / pair[1][_TOTAL])
+    ours, theirs = pairs[len(pairs) // 2]
+    return [BenchRow(stage, ours[stage], peer, theirs[stage], "s", bar if stage == _TOTAL else None) for stage in ours]
