@@ -11,8 +11,9 @@ import calendar
 import contextlib
 import os
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import TypeVar
 
 from openssi.cluster.config.configuration import Cluster
 from openssi.cluster.ha import failover_settings
@@ -34,6 +35,7 @@ _ROUNDING_S = 60.0  # clocks and uptimes are not exact
 # The longest time that a node can be cut off from the cluster and continue afterwards.
 _GONE_S = 86400.0
 _FIRST_LOAD_ROUNDS = 150  # five minutes
+_Result = TypeVar("_Result")
 
 
 def keep_files(root: Path) -> int:
@@ -41,13 +43,13 @@ def keep_files(root: Path) -> int:
     store = root / KEPT
     store.mkdir(mode=0o700, exist_ok=True)
     old_names = set(os.listdir(store))  # noqa: PTH208 - names alone
-    disk = f"{failover_settings.find_layer_root(root)}/srv/root" if failover_settings.is_member(root) else ""
+    access = _RootAccess(root)
     count = 0
     for entry in _list_files(root):
         name = str(entry.inode())
         if name not in old_names:
             try:
-                _link_file(root, disk, entry.path.removeprefix(str(root)), f"{KEPT}/{name}")
+                access.link(entry.path.removeprefix(str(root)), f"{KEPT}/{name}")
             except OSError:
                 continue  # another filesystem, too many names, or gone
             old_names.add(name)
@@ -55,16 +57,30 @@ def keep_files(root: Path) -> int:
     return count
 
 
-def _link_file(root: Path, disk: str, path: str, name: str) -> None:
-    """Make a link on the ``disk`` itself while it is served here: by NFS, each one waits for the journal.
+class _RootAccess:
+    """Calls for each of thousands of files: on the root disk itself while an HA node serves it, since by NFS each is a request.
 
     Nothing is opened there: that would keep the root from leaving this node.
     """
-    if disk and (root / failover_settings.SERVED_HERE).exists():
-        with contextlib.suppress(OSError):  # it may just have left
-            os.link(f"{disk}/{path}", f"{disk}/{name}", follow_symlinks=False)
-            return
-    os.link(f"{root}/{path}", f"{root}/{name}", follow_symlinks=False)
+
+    def __init__(self, root: Path) -> None:
+        self._root = str(root)
+        self._served = root / failover_settings.SERVED_HERE
+        self._disk = f"{failover_settings.find_layer_root(root)}/srv/root" if failover_settings.is_member(root) else ""
+
+    def link(self, path: str, name: str) -> None:
+        """Give the file ``path`` a second ``name``; both are relative to the root."""
+        self._call(lambda top: os.link(f"{top}/{path}", f"{top}/{name}", follow_symlinks=False))
+
+    def stat(self, path: str) -> os.stat_result:
+        """Return the status of ``path``, which is relative to the root."""
+        return self._call(lambda top: os.lstat(f"{top}/{path}"))
+
+    def _call(self, act: Callable[[str], _Result]) -> _Result:
+        if self._disk and self._served.exists():
+            with contextlib.suppress(OSError):  # it may just have left
+                return act(self._disk)
+        return act(self._root)
 
 
 def _list_files(root: Path) -> Iterator[os.DirEntry[str]]:
@@ -128,22 +144,23 @@ def release_files(root: Path, oldest_boot: float, renamed: Collection[str] = ())
     The others are listed for count_processes(), and so are the inodes ``renamed``, which still have another name.
     """
     replaced = []
+    access = _RootAccess(root)
     try:
-        entries = list(os.scandir(root / KEPT))
+        names = os.listdir(root / KEPT)  # noqa: PTH208 - names alone
     except FileNotFoundError:
         return
-    for entry in entries:
+    for name in names:
         try:
-            status = entry.stat(follow_symlinks=False)
+            status = access.stat(f"{KEPT}/{name}")
         except FileNotFoundError:
             continue  # dpkg's hook and the record of transitions may both remove files
-        if status.st_nlink > 1 and entry.name not in renamed:
+        if status.st_nlink > 1 and name not in renamed:
             continue  # still in its place
         # The last change of an inode is the loss of its other name.
         if status.st_nlink == 1 and status.st_ctime < oldest_boot:
-            Path(entry.path).unlink(missing_ok=True)
+            (root / KEPT / name).unlink(missing_ok=True)
         else:
-            replaced.append(entry.name)
+            replaced.append(name)
     files.write_if_changed(root / REPLACED, "".join(f"{name}\n" for name in sorted(replaced)))
 
 

@@ -157,15 +157,34 @@ def test_a_file_that_the_nfs_client_has_renamed_counts_as_replaced(tree: Path, m
     assert (tree / kept_files.KEPT / str(old)).exists()
 
 
-@pytest.mark.parametrize("served", [True, False])
-def test_links_are_made_on_the_disk_while_it_is_served_here_and_else_by_nfs(tree: Path, served: bool) -> None:
+def serve_root(tree: Path, *, served: bool) -> Path:
+    """Make ``tree`` an HA node; return where it has the root disk if that is ``served`` here."""
     disk = tree / "proc/77/root/srv/root"
     for directory in (disk / kept_files.KEPT, (disk / LIBRARY).parent, tree / "run/ssi/root"):
         directory.mkdir(parents=True)
-    (disk / LIBRARY).hardlink_to(tree / LIBRARY)  # for the other file it comes too late
     (tree / "run/ssi/layer.pid").write_text("77\n")
     (tree / "run/ssi/failover").touch()
     if served:
         (tree / "run/ssi/root/served-here").touch()
+    return disk
+
+
+@pytest.mark.parametrize("served", [True, False])
+def test_links_are_made_on_the_disk_while_it_is_served_here_and_else_by_nfs(tree: Path, served: bool) -> None:
+    disk = serve_root(tree, served=served)
+    (disk / LIBRARY).hardlink_to(tree / LIBRARY)  # for the other file it comes too late
     assert kept_files.keep_files(tree) == 2
     assert [len(list((top / kept_files.KEPT).iterdir())) for top in (disk, tree)] == ([1, 1] if served else [0, 2])
+
+
+@pytest.mark.parametrize("served", [True, False])
+def test_kept_files_are_examined_on_the_disk_while_it_is_served_here_and_else_by_nfs(tree: Path, served: bool) -> None:
+    kept_files.keep_files(tree)
+    library, catalogue = (tree / LIBRARY).stat().st_ino, replace(tree / CATALOGUE)
+    disk = serve_root(tree, served=served)
+    # The disk alone shows this one as replaced; for the other file it comes too late.
+    (disk / kept_files.KEPT / str(library)).touch()
+    kept_files.release_files(tree, 0)
+    assert set(map(int, (tree / kept_files.REPLACED).read_text().split())) == (
+        {library, catalogue} if served else {catalogue}
+    )
