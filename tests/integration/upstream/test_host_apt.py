@@ -62,7 +62,7 @@ def serve_closed(directory: Path) -> Iterator[str]:
 def debian(tmp_path_factory: pytest.TempPathFactory) -> SmallRepository:
     """A small Debian with a key of its own, as a site's mirror may have one."""
     needs("apt-get", "gpg")
-    base = tmp_path_factory.mktemp("debian")
+    base = tmp_path_factory.mktemp("small_debian")  # apt escapes the underscore in the names of its lists
     signer = EphemeralSigner(base / "gpg")
     site = SmallRepository(base, signer, origin="Debian", label="Debian", suite=_SUITE, valid_for_days=0)
     site.publish(site.deb("one"), site.deb("apt"))
@@ -147,7 +147,7 @@ def test_debian_is_found_by_its_origin_behind_a_vendors_stable_main(
     assert found.archive == f"file:{debian.repo}"
     assert "Check-Valid-Until: no\n" in found.archive_options
     assert show_one(tmp_path, found) == "1.0"
-    release = f"{str(debian.repo).replace('/', '_')}_dists_{_SUITE}_InRelease"
+    release = f"{debian.repo}/dists/{_SUITE}/InRelease".replace("_", "%5f").replace("/", "_")
     (etc.parent / "lists" / release).write_bytes((debian.repo / f"dists/{_SUITE}/InRelease").read_bytes())
     debian.repo.rename(debian.base / "away")
     try:
