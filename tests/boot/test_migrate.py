@@ -38,7 +38,7 @@ def test_a_job_at_a_terminal_goes_to_another_node_and_comes_home(walk):
 @pytest.mark.parametrize(
     "case",
     [
-        *("counter", "python", "threads", "pipeline", "sqlite", "terminal"),
+        *("counter", "python", "threads", "pipeline", "sqlite", "zombie", "terminal"),
         *("signals", "hang_up", "leaving_again", "log_of_a_script", "refusals", "replaced_file", "emptied_node"),
     ],
 )

@@ -55,7 +55,7 @@ def judge_job(
     for process in list_tree(pid):
         with suppress(FileNotFoundError, ProcessLookupError):
             # What is not the user's own is not looked into for him.
-            if not _belongs_to(process, uid):
+            if not _belongs_to(process, uid) and not (tree and _is_zombie(process)):
                 reason = f"{process.label} has another user or has changed its privileges"
                 return Verdict([Process(pid)], Holdings(), [reason])
             own = [f"{process.label} {reason}" for reason in _judge_process(process, tree[0] if tree else process)]
@@ -78,9 +78,14 @@ def _belongs_to(process: Process, uid: int) -> bool:
     return is_dumpable and set(process.uids) == {uid}
 
 
+def _is_zombie(process: Process) -> bool:
+    """Return True if only its exit status is left. It may be any user's: CRIU restores each as root's."""
+    return process.state == "Z" and len(process.threads) == 1
+
+
 def _judge_process(process: Process, first: Process) -> Iterator[str]:
     if process.state == "Z":
-        if process is first or len(process.threads) > 1:
+        if process is first or not _is_zombie(process):
             yield "has ended, or its first thread has"
         return
     if process is first and not process.read("cmdline"):

@@ -149,6 +149,16 @@ def test_nothing_is_told_of_a_child_that_belongs_to_another_user(start):
     assert reason.endswith(f"({child}) has another user or has changed its privileges")
 
 
+def test_a_zombie_may_be_another_user_s_as_it_is_after_a_restore(start):
+    ask = f"until grep -qx sleep /proc/$$/comm; do sleep .1; done; exec setpriv --reuid {USER} true"
+    child = start(f"({ask}) & echo $!; exec sleep 999", 0)
+    eventually(lambda: Process(child).state == "Z", "it ends")
+    parent = Process(child).field("ppid")
+    verdict = judge(parent, user=0)
+    assert verdict.reasons == []
+    assert [process.pid for process in verdict.tree] == [parent, child]
+
+
 def test_a_log_that_the_parent_writes_too_is_relayed_and_one_of_its_own_moves_along(start, tmp_path):
     shared = start("exec 2>shared; HOLDER nothing; :")
     own = start("exec HOLDER nothing 2>mine")

@@ -33,6 +33,10 @@ for line in sys.stdin: print(line * 2, end=''); int(line) % 200 or {PACE}
 sys.exit(4)" | md5sum""",
     "sqlite": """rm -f db; { echo 'create table t(n);'; for i in {1..200}; do echo "insert into t values($i); select sum(n) from t;"
 [ -e hurry ] || sleep 9; done; echo 'pragma integrity_check;'; } | sh -c 'echo pid=$$; exec sqlite3 db'""",
+    "zombie": f"""python3 -c "import os, time; child = os.fork() or os._exit(7)
+os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT); print(f'pid={{os.getpid()}}')
+for _ in range(3000): {PACE}
+print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))" """,
 }
 TALKER = """import getpass, os, signal, sys, termios
 signal.signal(signal.SIGUSR1, lambda *_: os.write(1, b'<usr1>\\n'))
