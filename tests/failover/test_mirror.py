@@ -188,6 +188,7 @@ def test_the_witness_says_that_only_an_old_copy_is_left(project: Project, tmp_pa
         rules = "for port in sport dport; do /usr/bin/ip rule {} ipproto 6 $port 7788 blackhole; done"
         ask_layer(second, rules.format("add"))  # corosync still reaches it
         first.wait("is Outdated from now on", PATIENCE_S)
+        wait_for_writers(lab)  # they go on once DRBD has that on its disk; without it, node 1 would wait for its peer
         lab.machines.pop(1).kill()
         third.wait("no node can serve the root: node 1 is down, node 2 has an Outdated replica", PATIENCE_S)
         assert small_members.SERVES not in second.text
