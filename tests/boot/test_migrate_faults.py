@@ -45,6 +45,16 @@ class Job:
         self.pid = int(self.walk.until(f"head -1 {self.name}.out", r"^\d+$", BOOT_S).split()[-1])
         return self
 
+    def begin_move(self, target, phase):
+        """Ask for a move, and wait until ``target`` has ``phase`` or the move is over."""
+        ask = f"{ALICE} migrate {target} {self.pid} >saying 2>&1; mv saying said"
+        self.walk.ok(f"rm -f said; setsid -f sh -c '{ask}'")
+        self.walk.ok(f"until compgen -G '{phase}' >/dev/null || [ -e /home/alice/said ]; do sleep .1; done", on=target)
+
+    def await_move(self):
+        """Return what migrate has said."""
+        return self.walk.ok("until [ -e said ]; do sleep 1; done; cat said")
+
     def read(self, suffix):
         return self.walk.ok(f"xargs <{self.name}.{suffix} -d '\\n' printf '%s|'; echo").splitlines()[-1].split("|")[:-1]
 
@@ -73,6 +83,12 @@ class Job:
         return last
 
 
+def cut_link(walk, node, seconds):
+    walk.lab.machines[node].monitor("set_link", name="inside", up=False)
+    time.sleep(seconds)
+    walk.lab.machines[node].monitor("set_link", name="inside", up=True)
+
+
 def inflict(walk, fault, job, target, chance):
     """Cause ``fault``; return the nodes whose part of the job it has killed, 0 for its home."""
     victim = chance.choice(sorted({job.node, target} - {1}))
@@ -81,9 +97,7 @@ def inflict(walk, fault, job, target, chance):
         power_on(walk, target)
         return {target}
     if fault == "link":
-        walk.lab.machines[victim].monitor("set_link", name="inside", up=False)
-        time.sleep(chance.uniform(1, 15))
-        walk.lab.machines[victim].monitor("set_link", name="inside", up=True)
+        cut_link(walk, victim, chance.uniform(1, 15))
     elif fault == "home":
         walk.ok("systemctl kill --signal KILL 'openssi-migrate@*' 2>/dev/null; :")
         return {0}
@@ -93,6 +107,17 @@ def inflict(walk, fault, job, target, chance):
     elif fault == "socket":
         walk.ok("systemctl kill --signal KILL openssi-leveller; systemctl restart openssi-migrate.socket")
     return set()
+
+
+def test_a_move_outlasts_a_target_that_misses_the_root_for_longer_than_a_call_of_dbus_waits(walk):
+    walk.resume(three_nodes)
+    copy_programs(walk)
+    walk.ok("cd /home/alice")
+    job = Job(walk, "patient").start()
+    job.begin_move(3, PHASES[0])
+    cut_link(walk, 3, 30)
+    assert f"{job.pid} runs on node 3" in job.await_move()
+    assert job.is_alive() and job.finish() == ""
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -111,11 +136,9 @@ def test_in_25_moves_no_job_runs_twice_and_none_is_lost_but_with_its_node_or_ser
             assert job.finish() == ""
             job = Job(walk, f"job{turn}").start()
         target = chance.choice(sorted(choices - {job.node}))
-        walk.ok(f"rm -f said; setsid -f sh -c '{ALICE} migrate {target} {job.pid} >saying 2>&1; mv saying said'")
-        phase = chance.choice(PHASES)
-        walk.ok(f"until compgen -G '{phase}' >/dev/null || [ -e /home/alice/said ]; do sleep .1; done", on=target)
+        job.begin_move(target, chance.choice(PHASES))
         killed = inflict(walk, fault, job, target, chance)
-        said = walk.ok("until [ -e said ]; do sleep 1; done; cat said")
+        said = job.await_move()
         has_moved = f"{job.pid} runs on node {target}" in said
         assert has_moved or killed or re.search(r"node \d is [A-Z]+|takes no requests", said), said
         if job.is_alive():

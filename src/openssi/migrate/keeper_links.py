@@ -30,6 +30,8 @@ def keeper_command(home: int, pid: int, uid: int) -> list[str]:
         "TasksMax": "infinity",  # as for a login
     }
     return [
+        # sshd closes the keeper's input when systemd-run ends. That would give up after 25 s on a systemd that waits for the root.
+        "env", "SYSTEMD_BUS_TIMEOUT=120",
         "systemd-run", "--quiet", "--pipe", "--collect", f"--unit=openssi-{name}", f"--slice=user-{uid}.slice",
         f"--description=Process {pid} of node {home}",
         *(f"--property={key}={value}" for key, value in properties.items()),
